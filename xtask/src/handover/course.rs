@@ -10,12 +10,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::follower::Follower;
 use super::history::{History, epoch_of, zxid};
-use super::leader::{Claim, Leader, Way};
+use super::leader::{Claim, Leader, Link, Way};
 use crate::process::four_letter_word;
 
 /// Time limit for a member to apply a few transactions. This normally takes milliseconds; the limit allows for a loaded
 /// machine.
 const AGREE_WITHIN: Duration = Duration::from_secs(20);
+/// Time after which a member that may have overlooked a commit receives another one.
+const WAKE_AFTER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
 /// What a member has acknowledged to other servers. It must still be true after any crash.
@@ -54,6 +56,9 @@ pub(super) struct Counters {
     /// Number of mismatches that the member counts each time it loads the directory, although the tree is correct
     /// ([`super::alarm`]).
     pub(super) false_alarms: u64,
+    /// Whether the member may apply a commit only when the next one arrives. In Java ZooKeeper 3.8.0, the thread that
+    /// applies commits can go to sleep just after one was queued (ZOOKEEPER-4537).
+    pub(super) overlooks_commits: bool,
 }
 
 /// The steps of one run of a member, in order.
@@ -195,7 +200,7 @@ impl Knowledge {
         follower.synchronize()?;
         self.promise.accepted = epoch;
         self.promise.current = epoch;
-        self.agree(counters, &mut look)?;
+        self.agree(counters, None, &mut look)?;
         follower.port()
     }
 
@@ -219,24 +224,20 @@ impl Knowledge {
         link.synchronize(&self.history, way, place.0, takes_back)?;
         self.tails.clear();
         for _ in 0..stretch.proposals {
-            let zxid = link.propose(&mut self.history)?;
-            link.commit(zxid)?;
+            link.commit_next(&mut self.history)?;
         }
+        // Java ZooKeeper loads the directory again after a truncation, so it counts the false mismatches twice.
+        let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
+        let counters = Counters {
+            false_alarms: counters.false_alarms * loads,
+            ..counters
+        };
+        self.agree(counters, counters.overlooks_commits.then_some(&mut link), &mut look)?;
         self.promise = Promise {
             accepted: link.epoch(),
             current: link.epoch(),
             last: self.history.last(),
         };
-        // Java ZooKeeper loads the directory again after a truncation, so it counts the false mismatches twice.
-        let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
-        let false_alarms = counters.false_alarms * loads;
-        self.agree(
-            Counters {
-                false_alarms,
-                ..counters
-            },
-            &mut look,
-        )?;
         if stretch.uncommitted > 0 {
             let mut more = self.history.clone();
             let tail = (0..stretch.uncommitted).map(|_| link.propose(&mut more));
@@ -249,10 +250,18 @@ impl Knowledge {
 
     /// Waits until the member has applied all transactions, and compares the trees by digest. If the member's tree is
     /// wrong, the member counts a mismatch for each transaction.
-    fn agree(&self, counters: Counters, look: &mut impl FnMut() -> Result<()>) -> Result<()> {
-        let expected = self.history.node_count().to_string();
+    ///
+    /// While the member lacks nodes, further transactions are committed over `waker`, if there is one.
+    fn agree(
+        &mut self,
+        counters: Counters,
+        mut waker: Option<&mut Link>,
+        look: &mut impl FnMut() -> Result<()>,
+    ) -> Result<()> {
         let deadline = Instant::now() + AGREE_WITHIN;
+        let mut wake_at = Instant::now() + WAKE_AFTER;
         loop {
+            let expected = self.history.node_count().to_string();
             let answer = four_letter_word(counters.client, "mntr").unwrap_or_default();
             let value = |name: &str| {
                 let line = answer.lines().find_map(|line| line.strip_prefix(name));
@@ -272,6 +281,10 @@ impl Knowledge {
                 Instant::now() < deadline,
                 "OTHER TREE: {nodes:?} nodes instead of {expected}, {mismatches:?} digests are not those of the leader"
             );
+            if let Some(link) = waker.as_mut().filter(|_| Instant::now() >= wake_at) {
+                link.commit_next(&mut self.history)?;
+                wake_at = Instant::now() + WAKE_AFTER;
+            }
             thread::sleep(POLL);
         }
     }

@@ -16,6 +16,7 @@ use super::scenarios::Scenario;
 use super::voters::Candidate;
 use super::{PRODUCTS, Plan};
 use crate::context::{Context, Tally};
+use crate::java::JavaVersion;
 use crate::ports;
 use crate::random::Random;
 use crate::server::Product;
@@ -347,8 +348,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns what is needed to check the tree of a member that will start on the directory in `home`: its client port,
-/// and the number of false digest mismatches to expect.
+/// Returns what is needed to check the tree of a member that will start on the directory in `home`.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,
@@ -357,6 +357,7 @@ fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     Counters {
         client: ports::loopback(servers.client),
         false_alarms,
+        overlooks_commits: product == Product::Java(JavaVersion::Debian38),
     }
 }
 

@@ -183,7 +183,9 @@ impl Link {
         Ok(next)
     }
 
-    pub(super) fn commit(&mut self, zxid: i64) -> Result<()> {
+    /// Proposes a transaction of this epoch, and commits it when the member has acknowledged it.
+    pub(super) fn commit_next(&mut self, history: &mut History) -> Result<()> {
+        let zxid = self.propose(history)?;
         self.send(wire::COMMIT, zxid, &[])
     }
 
