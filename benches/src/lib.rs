@@ -10,13 +10,14 @@
 //!
 //! Start reading at [`load`], which keeps a number of requests outstanding. [`arrivals`] continuously opens new
 //! connections, [`fill`] creates a tree of a given size, [`probe`] waits for a server to start, and [`cpu`] reads the
-//! CPU time of a process.
+//! CPU time of a process. [`bystander`] and [`observers`] show whether some clients or servers hold up the others.
 
 pub mod arrivals;
 pub mod bystander;
 pub mod cpu;
 pub mod fill;
 pub mod load;
+pub mod observers;
 pub mod probe;
 pub mod session;
 pub mod tls;

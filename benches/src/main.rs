@@ -13,6 +13,7 @@ use zebu_bench::arrivals::Arrivals;
 use zebu_bench::bystander::{self, Work};
 use zebu_bench::fill::Tree;
 use zebu_bench::load::{Extent, Load};
+use zebu_bench::observers::Observers;
 use zebu_bench::probe;
 use zebu_bench::tls::Tls;
 use zebu_bench::workload::{Keys, Mix};
@@ -52,6 +53,8 @@ enum Command {
     Check(TreeArgs),
     /// Measure how long a client waits while others cause much work on the server.
     Bystander(BystanderArgs),
+    /// Connect stand-ins for observers to an idle leader, and count the transactions that they receive.
+    Observers(ObserversArgs),
     /// Wait until the server grants a session, and print the time in microseconds since 1970.
     Wait(WaitArgs),
 }
@@ -163,6 +166,28 @@ struct BystanderArgs {
 }
 
 #[derive(Debug, Args)]
+struct ObserversArgs {
+    /// Address of the leader's quorum port.
+    #[arg(long)]
+    server: SocketAddr,
+    /// The leader's last zxid, as a decimal number.
+    #[arg(long)]
+    zxid: i64,
+    /// Server id of the first stand-in. The others have the following ids.
+    #[arg(long, default_value_t = 100)]
+    first_sid: u16,
+    /// Number of stand-ins that read everything.
+    #[arg(long, default_value_t = 20)]
+    reading: u16,
+    /// Number of stand-ins that stop reading, but keep their connections open.
+    #[arg(long, default_value_t = 10)]
+    stalled: u16,
+    /// How long the stand-ins stay connected, in seconds.
+    #[arg(long, default_value_t = 60.0)]
+    seconds: f64,
+}
+
+#[derive(Debug, Args)]
 struct WaitArgs {
     /// Address of the server's client port.
     #[arg(long, default_value = "127.0.0.1:2181")]
@@ -196,6 +221,7 @@ fn run(command: Command) -> Result<serde_json::Value, BenchError> {
             let outcome = bystander::run(args.server, &args.work, seconds(args.seconds)?)?;
             Ok(serde_json::json!(outcome))
         }
+        Command::Observers(args) => Ok(serde_json::json!(args.observers()?.run()?)),
         Command::Wait(args) => {
             let limit = Duration::from_secs(args.limit_seconds);
             let served_at = probe::until_serving(args.server, limit)?;
@@ -249,6 +275,19 @@ impl ArrivalsArgs {
             clients: self.clients,
             warm_up: seconds(self.warm_up_seconds)?,
             measured: seconds(self.seconds)?,
+        })
+    }
+}
+
+impl ObserversArgs {
+    fn observers(&self) -> Result<Observers, BenchError> {
+        Ok(Observers {
+            leader: self.server,
+            zxid: self.zxid,
+            first_sid: self.first_sid.into(),
+            reading: self.reading.into(),
+            stalled: self.stalled.into(),
+            duration: seconds(self.seconds)?,
         })
     }
 }

@@ -8,8 +8,8 @@
 //!
 //! [`speed`] runs the load generator, and [`tls`] does so with TLS. [`lives`] starts, fills, stops and kills servers,
 //! and measures startup time and memory use. [`ensemble`] measures ensembles of three servers. [`report`] stores the
-//! figures and prints them. The load generator, `zebu-bench`, is a separate process, so its CPU time is not counted as
-//! the server's.
+//! figures and prints them. [`stalls`] measures zebu alone. The load generator, `zebu-bench`, is a separate process, so
+//! its CPU time is not counted as the server's.
 
 pub mod ensemble;
 pub mod environment;
@@ -18,6 +18,7 @@ pub mod lives;
 pub mod procfs;
 pub mod report;
 pub mod speed;
+pub mod stalls;
 pub mod tls;
 
 use std::fs;
@@ -78,6 +79,8 @@ pub enum Part {
     Tls,
     /// Ensembles of three servers: throughput, latency, CPU time, and how long writes fail after the loss of the leader
     Ensemble,
+    /// zebu alone: how long clients wait while others cause much work, and what stalled observers cost a leader
+    Stalls,
 }
 
 /// Options of `cargo xtask bench`.
@@ -125,6 +128,8 @@ pub struct Plan {
     pub warm_up_seconds: u32,
     /// Duration of the measured part of each load run, in seconds.
     pub seconds: u32,
+    /// Duration of each run with a fixed rate of writes, in seconds.
+    pub steady_seconds: u32,
     /// Number of leaders to kill in each ensemble. The same number of leaders is stopped cleanly.
     pub failovers: u32,
     /// Whether to read all million znodes back once after a restart, in addition to checking the number that the server
@@ -142,6 +147,7 @@ impl Plan {
                 first_warm_up_seconds: 4,
                 warm_up_seconds: 1,
                 seconds: 5,
+                steady_seconds: 20,
                 failovers: 3,
                 read_back: false,
             },
@@ -152,6 +158,7 @@ impl Plan {
                 first_warm_up_seconds: 10,
                 warm_up_seconds: 2,
                 seconds: 12,
+                steady_seconds: 60,
                 failovers: 10,
                 read_back: true,
             },
@@ -284,7 +291,13 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     if options.parts.contains(&Part::Ensemble) {
         ensemble::measure(&bench, &mut results)?;
     }
+    if options.parts.contains(&Part::Stalls) {
+        println!("{}", stalls::measure(&bench)?);
+    }
     remove(&bench.folder)?;
+    if results.is_empty() {
+        return Ok(true);
+    }
     let record = report::Record {
         environment,
         profile: format!("{:?}", options.profile).to_lowercase(),
@@ -314,6 +327,9 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     };
     // Check that Java ZooKeeper is installed before starting the release build, which takes minutes.
     java.class_path(workspace)?;
+    if options.parts.contains(&Part::Stalls) && options.contender != Contender::Zebu {
+        bail!("the part stalls measures only zebu");
+    }
     let contender = match options.contender {
         Contender::Zebu => Product::Zebu,
         Contender::Java => Product::Java(java),

@@ -108,7 +108,11 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
 
 /// Starts an ensemble and waits until it serves clients. Returns it with the index of its leader.
 fn start(bench: &Bench, seat: Seat) -> Result<(Ensemble, usize)> {
-    let setup = Setup {
+    start_with(bench, seat, &setup(bench))
+}
+
+pub(super) fn setup(bench: &Bench) -> Setup {
+    Setup {
         lines: [
             "maxClientCnxns=0",
             "forceSync=yes",
@@ -122,11 +126,15 @@ fn start(bench: &Bench, seat: Seat) -> Result<(Ensemble, usize)> {
             ..JavaOptions::default()
         },
         ..Setup::default()
-    };
+    }
+}
+
+/// Like [`start`], but with the given configuration.
+pub(super) fn start_with(bench: &Bench, seat: Seat, setup: &Setup) -> Result<(Ensemble, usize)> {
     let places = Place::loopback_free(SERVERS)?;
     let programs = vec![bench.product(seat); places.len()];
     let folder = bench.fresh_folder(seat)?;
-    let mut ensemble = Ensemble::prepare(&bench.workspace, &folder, &setup, &programs, &places)?;
+    let mut ensemble = Ensemble::prepare(&bench.workspace, &folder, setup, &programs, &places)?;
     ensemble.start()?;
     let leader = ensemble.wait_until_all_serve(SERVES_WITHIN)?;
     Ok((ensemble, leader))

@@ -152,6 +152,54 @@ impl Generator {
         run(&mut command)
     }
 
+    /// Writes 100 bytes at a fixed rate, over eight connections.
+    ///
+    /// # Errors
+    /// See [`Generator::load`].
+    pub fn steady(&self, server: Target, rate: u32, warm_up_seconds: u32, seconds: u32) -> Result<Outcome> {
+        let mut command = self.command("load", &server.address.to_string());
+        command.args(["--op", "set", "--connections", "8", "--outstanding", "1000"]);
+        for (option, value) in [
+            ("--server-pid", server.pid),
+            ("--rate", rate),
+            ("--warm-up-seconds", warm_up_seconds),
+            ("--seconds", seconds),
+        ] {
+            command.arg(option).arg(value.to_string());
+        }
+        run(&mut command)
+    }
+
+    /// Causes `work` on a server. Returns the longest time that another client waited for a reply during the work and
+    /// the following `seconds`, in milliseconds.
+    ///
+    /// # Errors
+    /// See [`Generator::load`].
+    pub fn bystander(&self, server: SocketAddr, work: &str, seconds: u32) -> Result<f64> {
+        let mut command = self.command("bystander", &server.to_string());
+        let waits: Bystander = run(command.args(["--work", work, "--seconds", &seconds.to_string()]))?;
+        let all = [waits.reads_before, waits.writes_before, waits.reads, waits.writes];
+        Ok(all.iter().map(|waits| waits.max_ms).fold(0.0, f64::max))
+    }
+
+    /// Connects stand-ins for observers to the quorum port of an idle leader whose last transaction is `zxid`. Returns
+    /// the smallest number of transactions that a reading stand-in has received after `seconds`.
+    ///
+    /// # Errors
+    /// When a reading stand-in loses its connection.
+    pub fn observers(&self, leader: SocketAddr, zxid: i64, [reading, stalled]: [u16; 2], seconds: u32) -> Result<i64> {
+        let mut command = self.command("observers", &leader.to_string());
+        for (option, value) in [
+            ("--zxid", zxid),
+            ("--reading", reading.into()),
+            ("--stalled", stalled.into()),
+            ("--seconds", seconds.into()),
+        ] {
+            command.arg(option).arg(value.to_string());
+        }
+        run(&mut command).map(|observed: Observed| observed.transactions_min)
+    }
+
     fn add_certificates(&self, command: &mut Command) {
         if let Some(folder) = &self.certificates {
             command.arg("--tls-ca").arg(folder.join("ca.pem"));
@@ -166,6 +214,15 @@ impl Generator {
     pub fn fill(&self, server: SocketAddr) -> Result<f64> {
         let tree: Tree = run(&mut self.command("fill", &server.to_string()))?;
         Ok(tree.znodes_per_second)
+    }
+
+    /// Creates one znode with this many children.
+    ///
+    /// # Errors
+    /// See [`Generator::load`].
+    pub fn fill_one_parent(&self, server: SocketAddr, children: u32) -> Result<()> {
+        let mut command = self.command("fill", &server.to_string());
+        run::<Tree>(command.args(["--parents", "1", "--children", &children.to_string()])).map(drop)
     }
 
     /// Reads back every znode of the tree that [`Generator::fill`] creates. Returns the number of znodes read per
@@ -212,6 +269,24 @@ fn join<T: ToString>(values: &[T]) -> String {
 #[derive(Debug, Deserialize)]
 struct Tree {
     znodes_per_second: f64,
+}
+
+#[derive(Debug, Deserialize)]
+struct Bystander {
+    reads_before: Waits,
+    writes_before: Waits,
+    reads: Waits,
+    writes: Waits,
+}
+
+#[derive(Debug, Deserialize)]
+struct Waits {
+    max_ms: f64,
+}
+
+#[derive(Debug, Deserialize)]
+struct Observed {
+    transactions_min: i64,
 }
 
 #[derive(Debug, Deserialize)]

@@ -69,6 +69,11 @@ pub struct Results {
 }
 
 impl Results {
+    /// Returns whether there are no measurements.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     /// Adds a measurement. For each metric, the n-th value of one server forms a pair with the n-th value of the other.
     pub fn add(&mut self, seat: Seat, metric: Metric, value: f64) {
         let place = match self.rows.iter().position(|row| row.metric == metric) {
@@ -204,7 +209,7 @@ pub fn median(values: &[f64]) -> f64 {
 }
 
 /// Formats the median, followed by the range in brackets if there are several values.
-fn spread(values: &[f64]) -> String {
+pub fn spread(values: &[f64]) -> String {
     let least = values.iter().copied().fold(f64::INFINITY, f64::min);
     let most = values.iter().copied().fold(f64::NEG_INFINITY, f64::max);
     match values.len() {

@@ -1,0 +1,187 @@
+//! Stand-ins for observers. They cost a leader as much as real observers on other machines, but take hardly any CPU
+//! time from it, because they only count the transactions that they receive.
+//!
+//! Source: `org.apache.zookeeper.server.quorum.Learner`, and the `jute` record `QuorumPacket`.
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+
+use crate::BenchError;
+
+const ACK: i32 = 3;
+const PING: i32 = 5;
+const INFORM: i32 = 8;
+const NEWLEADER: i32 = 10;
+const UPTODATE: i32 = 12;
+const SNAP: i32 = 15;
+const OBSERVERINFO: i32 = 16;
+const LEADERINFO: i32 = 17;
+const ACKEPOCH: i32 = 18;
+const PROTOCOL: i32 = 0x1_0000;
+
+/// Interval between two reads of each socket. A thread that woke up for every packet would compete with the leader.
+const READ_INTERVAL: Duration = Duration::from_millis(10);
+const READ_BYTES: usize = 256 << 10;
+
+/// A group of stand-ins. They must start while no client writes, because they claim to have the leader's history.
+#[derive(Debug, Clone)]
+pub struct Observers {
+    /// Address of the leader's quorum port.
+    pub leader: SocketAddr,
+    /// The leader's last zxid.
+    pub zxid: i64,
+    /// Server id of the first stand-in. The others have the following ids.
+    pub first_sid: i64,
+    /// Number of stand-ins that read everything.
+    pub reading: usize,
+    /// Number of stand-ins that stop reading when they are synchronized, but keep their connections open.
+    pub stalled: usize,
+    /// How long the stand-ins stay connected.
+    pub duration: Duration,
+}
+
+/// Results of a run.
+#[derive(Debug, Clone, Serialize)]
+pub struct Outcome {
+    /// Smallest number of transactions that a reading stand-in has received.
+    pub transactions_min: u64,
+}
+
+impl Observers {
+    /// Connects the stand-ins and serves their connections.
+    ///
+    /// # Errors
+    /// If the leader cannot be reached, closes the connection of a reading stand-in, or sends its whole tree.
+    pub fn run(&self) -> Result<Outcome, BenchError> {
+        let failed = |connection| move |source| BenchError::Socket { connection, source };
+        let mut observers = Vec::new();
+        for (index, sid) in (0..self.reading + self.stalled).zip(self.first_sid..) {
+            observers.push(Observer::connect(self.leader, sid, self.zxid).map_err(failed(index))?);
+        }
+        let mut buffer = vec![0; READ_BYTES];
+        let end = Instant::now() + self.duration;
+        while Instant::now() < end {
+            for (index, observer) in observers.iter_mut().enumerate() {
+                if index < self.reading || !observer.is_synchronized {
+                    observer.receive(&mut buffer).map_err(failed(index))?;
+                }
+            }
+            thread::sleep(READ_INTERVAL);
+        }
+        let transactions = observers[..self.reading].iter().map(|observer| observer.transactions);
+        Ok(Outcome {
+            transactions_min: transactions.min().unwrap_or(0),
+        })
+    }
+}
+
+struct Observer {
+    socket: TcpStream,
+    /// The last zxid that this stand-in claims to have.
+    zxid: i64,
+    /// The beginning of a packet whose end has not arrived yet.
+    received: Vec<u8>,
+    is_synchronized: bool,
+    transactions: u64,
+}
+
+impl Observer {
+    fn connect(leader: SocketAddr, sid: i64, zxid: i64) -> io::Result<Self> {
+        let mut observer = Self {
+            socket: TcpStream::connect(leader)?,
+            zxid,
+            received: Vec::new(),
+            is_synchronized: false,
+            transactions: 0,
+        };
+        let config_version = 0_i64;
+        let info = [
+            &sid.to_be_bytes()[..],
+            &PROTOCOL.to_be_bytes(),
+            &config_version.to_be_bytes(),
+        ];
+        observer.send(OBSERVERINFO, 0, &info.concat())?;
+        observer.socket.set_nonblocking(true)?;
+        Ok(observer)
+    }
+
+    /// Reads and answers everything that has arrived.
+    fn receive(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        loop {
+            let count = match self.socket.read(buffer) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(count) => count,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
+                Err(error) => return Err(error),
+            };
+            self.received.extend_from_slice(&buffer[..count]);
+            let mut at = 0;
+            while let Some((kind, zxid, length)) = first_packet(&self.received[at..]) {
+                self.answer(kind, zxid)?;
+                at += length;
+            }
+            self.received.drain(..at);
+        }
+    }
+
+    fn answer(&mut self, kind: i32, zxid: i64) -> io::Result<()> {
+        match kind {
+            LEADERINFO => self.send(ACKEPOCH, self.zxid, &self.zxid.to_be_bytes()[..4])?,
+            SNAP => return Err(io::Error::other("the leader sends its tree: give its last zxid")),
+            NEWLEADER => self.send(ACK, zxid, &[])?,
+            UPTODATE => self.is_synchronized = true,
+            PING => self.send(PING, zxid, &[])?,
+            INFORM => self.transactions += 1,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, kind: i32, zxid: i64, data: &[u8]) -> io::Result<()> {
+        let length = i32::try_from(data.len()).map_err(io::Error::other)?;
+        let no_identities = -1_i32;
+        let fields = [
+            &kind.to_be_bytes()[..],
+            &zxid.to_be_bytes(),
+            &length.to_be_bytes(),
+            data,
+            &no_identities.to_be_bytes(),
+        ];
+        self.socket.write_all(&fields.concat())
+    }
+}
+
+/// Returns the type, the zxid and the length of the first packet, or `None` if the packet is incomplete. The list of
+/// identities at the end of a packet is always empty when a leader sends it.
+fn first_packet(bytes: &[u8]) -> Option<(i32, i64, usize)> {
+    let (kind, rest) = bytes.split_first_chunk()?;
+    let (zxid, rest) = rest.split_first_chunk()?;
+    let (length, rest) = rest.split_first_chunk()?;
+    // A negative length stands for no data.
+    let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
+    let after = rest.get(length + size_of::<i32>()..)?;
+    Some((
+        i32::from_be_bytes(*kind),
+        i64::from_be_bytes(*zxid),
+        bytes.len() - after.len(),
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn packets_are_recognized_only_when_they_are_complete() {
+        let ping = b"\0\0\0\x05\0\0\0\x01\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff";
+        let inform = b"\0\0\0\x08\0\0\0\x01\0\0\0\x03\0\0\0\x02ab\xff\xff\xff\xff";
+        for (bytes, kind, zxid) in [(&ping[..], PING, 0x1_0000_0002), (inform, INFORM, 0x1_0000_0003)] {
+            assert_eq!(first_packet(&[bytes, ping].concat()), Some((kind, zxid, bytes.len())));
+            assert!((0..bytes.len()).all(|end| first_packet(&bytes[..end]).is_none()));
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! Measures whether some clients or observers can hold up the others. Only zebu is measured, because the figures are
+//! compared with limits and not with Java ZooKeeper.
+
+use std::fmt::Write as _;
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+
+use zebu_testkit::ensemble::Ensemble;
+use zebu_testkit::process::four_letter_word;
+
+use super::generator::Target;
+use super::procfs::{Memory, settle};
+use super::report::spread;
+use super::{Bench, Seat, ensemble, say};
+
+/// Work that grows with what clients have: its description, its argument for the generator, and the number of seconds
+/// that the server needs for it after the clients are done.
+const WORK: [(&str, &str, u32); 3] = [
+    ("10 million watches are set and end", "watches:10000000", 13),
+    ("100,000 sessions are opened and expire", "sessions:100000", 13),
+    (
+        "ten clients list 2 million children",
+        "children:10:/tree/parent-0000000000",
+        1,
+    ),
+];
+const CHILDREN: u32 = 2_000_000;
+/// Session timeout. It is longer than the time to open all sessions, so they all exist at the same time.
+const SESSION_MS: u32 = 10_000;
+
+const READING_OBSERVERS: u16 = 20;
+const STALLED_OBSERVERS: u16 = 10;
+const WRITES_PER_SECOND: u32 = 20_000;
+/// How long the stand-ins stay connected in addition to the time of the load, in seconds.
+const MARGIN_SECONDS: u32 = 3;
+
+/// Runs all measurements, and returns their tables.
+///
+/// # Errors
+/// When a server fails or sends a wrong reply.
+pub fn measure(bench: &Bench) -> Result<String> {
+    Ok(format!("{}\n{}", bystanders(bench)?, observers(bench)?))
+}
+
+fn bystanders(bench: &Bench) -> Result<String> {
+    let mut table =
+        "| | longest step of the node thread, ms | longest wait of another client, ms |\n|---|---|---|\n".to_owned();
+    for (name, work, seconds) in WORK {
+        let (mut steps, mut waits) = (Vec::new(), Vec::new());
+        for _ in 0..bench.plan.life_pairs {
+            let config = bench.config()?.line(format!("maxSessionTimeout={SESSION_MS}"));
+            let mut server = bench.start_with(Seat::Contender, &config)?;
+            let address = server.address();
+            if work.starts_with("children") {
+                bench.generator.fill_one_parent(address, CHILDREN)?;
+            }
+            settle(&[server.process().pid()])?;
+            four_letter_word(address, "srst")?;
+            let wait_ms = bench.generator.bystander(address, work, seconds)?;
+            let step_ms = monitored(address, "zk_max_node_step_time_us")? / 1000.0;
+            let sessions = monitored(address, "zk_global_sessions")?;
+            ensure!(sessions <= 10.0, "{name}: {sessions} sessions have not expired yet");
+            server.kill()?;
+            say(&format!("{name}: step {step_ms:.1} ms, wait {wait_ms:.1} ms"));
+            steps.push(step_ms);
+            waits.push(wait_ms);
+        }
+        writeln!(table, "| {name} | {} | {} |", spread(&steps), spread(&waits))?;
+    }
+    Ok(table)
+}
+
+fn observers(bench: &Bench) -> Result<String> {
+    let mut runs = [const { (Vec::new(), Vec::new()) }; 2];
+    let names = ["no observers", "30 observers, 10 of them stalled"];
+    for pair in 0..bench.plan.life_pairs {
+        for seat in Seat::order(pair) {
+            let (mib, p99_ms) = write_steadily(bench, seat == Seat::Contender)?;
+            say(&format!("{}: {mib:.0} MiB, p99 {p99_ms:.2} ms", names[seat.index()]));
+            let (memory, latencies) = &mut runs[seat.index()];
+            memory.push(mib);
+            latencies.push(p99_ms);
+        }
+    }
+    let mut table = "| | peak memory of the leader, MiB | p99 of writes, ms |\n|---|---|---|\n".to_owned();
+    for (name, (memory, latencies)) in names.iter().zip(&runs) {
+        writeln!(table, "| {name} | {} | {} |", spread(memory), spread(latencies))?;
+    }
+    Ok(table)
+}
+
+/// Writes to the leader of a new ensemble at a fixed rate. Returns the leader's peak memory in MiB, and the 99th
+/// percentile of the latencies in milliseconds.
+fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
+    let seconds = bench.plan.steady_seconds;
+    let (mut ensemble, leader) = start(bench, seconds)?;
+    let leader = ensemble.member(leader);
+    let (client, quorum) = (leader.client(), leader.quorum());
+    let pid = leader.pid().context("the leader has ended")?;
+    settle(&[pid])?;
+    let zxid = last_zxid(client)?;
+    let warm_up = bench.plan.warm_up_seconds;
+    let target = Target { address: client, pid };
+    let write = || bench.generator.steady(target, WRITES_PER_SECOND, warm_up, seconds);
+    let outcome = if has_observers {
+        thread::scope(|scope| {
+            let (counts, stay) = (
+                [READING_OBSERVERS, STALLED_OBSERVERS],
+                warm_up + seconds + MARGIN_SECONDS,
+            );
+            let stand_ins = scope.spawn(move || bench.generator.observers(quorum, zxid, counts, stay));
+            wait_for_observers(client)?;
+            let outcome = write()?;
+            let received = stand_ins.join().map_err(|_| anyhow!("a thread panicked"))??;
+            let written = last_zxid(client)? - zxid;
+            ensure!(
+                received == written,
+                "an observer has {received} of {written} transactions"
+            );
+            Ok(outcome)
+        })?
+    } else {
+        write()?
+    };
+    Ok((Memory::of(pid)?.peak_rss_mib, outcome.latency_us.p99 / 1000.0))
+}
+
+/// Starts three voters. They tolerate silence for longer than `seconds`, so only the leader's bound for memory ends the
+/// connection of a stalled observer.
+fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
+    let mut setup = ensemble::setup(bench);
+    setup.sync_limit_ticks = seconds;
+    ensemble::start_with(bench, Seat::Contender, &setup)
+}
+
+fn wait_for_observers(leader: SocketAddr) -> Result<()> {
+    let deadline = Instant::now() + Duration::from_secs(MARGIN_SECONDS.into());
+    while monitored(leader, "zk_synced_observers")? < f64::from(READING_OBSERVERS + STALLED_OBSERVERS) {
+        ensure!(Instant::now() < deadline, "the leader does not accept all observers");
+        thread::sleep(Duration::from_millis(10));
+    }
+    Ok(())
+}
+
+fn last_zxid(server: SocketAddr) -> Result<i64> {
+    Ok(i64::from_str_radix(&reported(server, "srvr", "Zxid: 0x")?, 16)?)
+}
+
+fn monitored(server: SocketAddr, name: &str) -> Result<f64> {
+    Ok(reported(server, "mntr", &format!("{name}\t"))?.parse()?)
+}
+
+/// Returns the rest of the line that begins with `label` in the answer to a four-letter word.
+fn reported(server: SocketAddr, word: &str, label: &str) -> Result<String> {
+    let answer = four_letter_word(server, word)?;
+    let value = answer.lines().find_map(|line| line.strip_prefix(label));
+    Ok(value.with_context(|| format!("{word} has no {label}"))?.to_owned())
+}
