@@ -320,7 +320,7 @@ mod tests {
     /// The learner's last zxid is the start of an epoch. It is not a transaction, so the learner has nothing to
     /// truncate.
     #[test]
-    fn scenario_09_a_learner_ends_with_the_beginning_of_an_epoch() {
+    fn a_learner_ends_with_the_beginning_of_an_epoch() {
         let older = SyncPlan::Older;
         let diff = |after| SyncPlan::Diff { after };
         let check = |history: &RecentHistory, cases: &[(Zxid, SyncPlan)]| {

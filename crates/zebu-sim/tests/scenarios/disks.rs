@@ -7,7 +7,7 @@ use crate::{holds, plan, with_seeds, write};
 /// A follower that lags behind receives the leader's history. In each run, the follower's disk fails at a different
 /// operation.
 #[test]
-fn scenario_02_crashes_between_the_durable_steps_of_a_history() {
+fn crashes_between_the_durable_steps_of_a_history() {
     for operation in 0..40 {
         for both in [false, true] {
             let run = || {
@@ -32,7 +32,7 @@ fn scenario_02_crashes_between_the_durable_steps_of_a_history() {
 }
 
 #[test]
-fn scenario_14_disks_fail_at_each_operation() {
+fn disks_fail_at_each_operation() {
     for fault in [Fault::Error, Fault::Full, Fault::Crash] {
         for operation in 0..25 {
             for is_leader in [true, false] {
@@ -54,7 +54,7 @@ fn scenario_14_disks_fail_at_each_operation() {
 /// A new leader and its followers save its epoch. In each run, a crash interrupts them at a different moment, so that
 /// some epochs are saved and others are not.
 #[test]
-fn scenario_16_crashes_between_the_files_of_the_epochs() {
+fn crashes_between_the_files_of_the_epochs() {
     for operation in 0..30 {
         let run = || {
             let mut ensemble = Ensemble::serving(operation, plan(3))?;
@@ -76,7 +76,7 @@ fn scenario_16_crashes_between_the_files_of_the_epochs() {
 /// All servers lose power at the same time. In each run, a little more time passes between the last accepted write and
 /// the power failure.
 #[test]
-fn scenario_15_the_power_of_all_fails() {
+fn the_power_of_all_fails() {
     holds(
         plan(3),
         |seed, plan| {

@@ -5,7 +5,7 @@ use zebu_sim::{Bug, Ensemble, Plan, Violation};
 use crate::{holds, orders, plan, with_seeds, write};
 
 #[test]
-fn scenario_01_cold_starts_in_all_orders() {
+fn cold_starts_in_all_orders() {
     for voters in [3, 5] {
         for (seed, order) in (0..).zip(orders(voters)) {
             let start = |is_staggered: bool| {
@@ -39,7 +39,7 @@ fn scenario_01_cold_starts_in_all_orders() {
 }
 
 #[test]
-fn scenario_03_a_leader_ends_after_the_acknowledgements_and_before_any_commit() {
+fn a_leader_ends_after_the_acknowledgements_and_before_any_commit() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -104,7 +104,7 @@ fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) 
 }
 
 #[test]
-fn scenario_04_a_leader_logs_alone_and_returns() {
+fn a_leader_logs_alone_and_returns() {
     for (common, next) in [(3, 0), (3, 2), (0, 0), (0, 2)] {
         let alone = Alone {
             common,
@@ -116,7 +116,7 @@ fn scenario_04_a_leader_logs_alone_and_returns() {
 }
 
 #[test]
-fn scenario_05_what_a_leader_logged_alone_is_taken_out_of_its_snapshot() {
+fn what_a_leader_logged_alone_is_taken_out_of_its_snapshot() {
     let alone = Alone {
         common: 3,
         next: 0,
@@ -132,7 +132,7 @@ fn scenario_05_what_a_leader_logged_alone_is_taken_out_of_its_snapshot() {
 /// A Java leader may order a learner to truncate its log to the start of an epoch, although no transaction has that
 /// zxid.
 #[test]
-fn scenario_06_the_target_of_a_truncation_is_not_there() {
+fn the_target_of_a_truncation_is_not_there() {
     let alone = Alone {
         common: 0,
         next: 0,
@@ -194,7 +194,7 @@ fn a_java_server_never_keeps_what_it_logged_alone() {
 /// A learner's connection breaks during a synchronization. Each run breaks it after a different packet. Then another
 /// server becomes leader.
 #[test]
-fn scenario_07_connections_end_at_each_packet_of_a_synchronization() {
+fn connections_end_at_each_packet_of_a_synchronization() {
     for packets in 0..30 {
         for is_wiped in [false, true] {
             let run = || {
@@ -221,7 +221,7 @@ fn scenario_07_connections_end_at_each_packet_of_a_synchronization() {
 
 /// When the zxid counter reaches its end, the leader hands over its leadership without a long interruption.
 #[test]
-fn scenario_23_the_counter_ends() {
+fn the_counter_ends() {
     let plan = Plan {
         counter_end: Some(20),
         ..plan(3)
@@ -245,7 +245,7 @@ fn scenario_23_the_counter_ends() {
 
 /// A server whose disk was wiped does not vote. It waits for a server that has the history.
 #[test]
-fn scenario_34_a_wiped_voter_does_not_vote() {
+fn a_wiped_voter_does_not_vote() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;

@@ -7,7 +7,7 @@ use crate::{plan, with_seeds, write};
 /// A second server runs with the id of an existing member. The two replace each other's connections, but the other
 /// servers continue to work.
 #[test]
-fn scenario_46_two_servers_with_one_id() {
+fn two_servers_with_one_id() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -26,7 +26,7 @@ fn scenario_46_two_servers_with_one_id() {
 
 /// A server starts with the files of another server that has the whole history. No data is lost.
 #[test]
-fn scenario_46_a_server_with_the_files_of_another_one() {
+fn a_server_with_the_files_of_another_one() {
     for of_leader in [false, true] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;

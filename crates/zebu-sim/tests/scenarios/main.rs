@@ -1,4 +1,4 @@
-//! Scenarios with scripted faults. The numbers in their names refer to a list of faults that an ensemble must survive.
+//! Scenarios with scripted faults.
 //! The simulator checks all invariants at every step. Campaigns and the tests of other crates cover the other faults on
 //! the list.
 #![allow(clippy::unwrap_used, reason = "a test may")]

@@ -53,7 +53,7 @@ fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Vi
 }
 
 #[test]
-fn scenario_24_every_kind_of_change_while_somebody_fails() {
+fn every_kind_of_change_while_somebody_fails() {
     let changes: [&[Part]; 8] = [
         &[Join(3)],
         &[Leave(0)],
@@ -87,7 +87,7 @@ fn scenario_24_every_kind_of_change_while_somebody_fails() {
 /// completed. If the follower fails, too, the other servers continue without the change, and the leader and the
 /// follower discard it when they return.
 #[test]
-fn scenario_25_a_change_that_a_minority_has() {
+fn a_change_that_a_minority_has() {
     for follower_is_lost in [true, false] {
         with_seeds(|seed| {
             let plan = Plan {
@@ -121,7 +121,7 @@ fn scenario_25_a_change_that_a_minority_has() {
 
 /// The leader is removed from the ensemble. Its designated successor fails at the same moment.
 #[test]
-fn scenario_26_the_leader_leaves_and_its_successor_is_dead() {
+fn the_leader_leaves_and_its_successor_is_dead() {
     for ms in [0, 5, 10, 15, 20, 30, 50] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(
@@ -149,7 +149,7 @@ fn scenario_26_the_leader_leaves_and_its_successor_is_dead() {
 /// An operator writes the initial configuration of a server that joins. This configuration need not list all members.
 /// Because it has no version, the committed configuration replaces it.
 #[test]
-fn scenario_27_joiners_with_lists_that_are_wrong_or_not_whole() {
+fn joiners_with_lists_that_are_wrong_or_not_whole() {
     for lists in [
         [&[0, 3][..], &[1, 4]],
         [&[2, 3, 4], &[2, 3, 4, 5]],

@@ -8,7 +8,7 @@ const NODE_EXISTS: i32 = -110;
 
 /// The leader fails shortly before or after a session expires.
 #[test]
-fn scenario_29_a_session_expires_while_leaders_change() {
+fn a_session_expires_while_leaders_change() {
     for crash_ms in (0..4000).step_by(250) {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
@@ -42,7 +42,7 @@ fn scenario_29_a_session_expires_while_leaders_change() {
 /// A client reconnects to another server shortly before or after its session expires. Either the session continues with
 /// all its nodes, or the session and all its nodes are gone.
 #[test]
-fn scenario_29_a_client_comes_back_when_its_session_expires() {
+fn a_client_comes_back_when_its_session_expires() {
     let scenario = |seed: u64, plan: Plan| {
         for back_ms in (1800..2700).step_by(50) {
             let mut ensemble = Ensemble::serving(seed * 1000 + back_ms, plan)?;
@@ -67,7 +67,7 @@ fn scenario_29_a_client_comes_back_when_its_session_expires() {
 
 /// A client moves quickly from server to server, each time with requests in flight.
 #[test]
-fn scenario_29_a_client_moves_with_requests_on_their_way() {
+fn a_client_moves_with_requests_on_their_way() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         // Every second client restarts its xids on each connection.
@@ -106,7 +106,7 @@ fn scenario_29_a_client_moves_with_requests_on_their_way() {
 
 /// A client sends create requests before and after `closeSession`. Then its connection breaks.
 #[test]
-fn scenario_30_a_session_ends_with_creates_on_their_way() {
+fn a_session_ends_with_creates_on_their_way() {
     for breaks_ms in 0..30 {
         for at_leader in [true, false] {
             let run = || {
@@ -142,7 +142,7 @@ fn scenario_30_a_session_ends_with_creates_on_their_way() {
 /// A client closes its session and reconnects to the leader. The leader may refuse the session as soon as it has
 /// decided to close it, even before it has proposed the transaction that does this.
 #[test]
-fn scenario_30_a_client_comes_back_when_the_end_of_its_session_is_decided() {
+fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -170,7 +170,7 @@ fn scenario_30_a_client_comes_back_when_the_end_of_its_session_is_decided() {
 
 /// The leader stops while a local session is becoming global.
 #[test]
-fn scenario_30_a_local_session_becomes_global() {
+fn a_local_session_becomes_global() {
     for crash_ms in 0..24 {
         let run = || {
             let plan = Plan {
@@ -205,7 +205,7 @@ fn scenario_30_a_local_session_becomes_global() {
 /// A client creates sequential nodes. In between, it sends multis, some of which fail in the middle. In each run, a
 /// server loses power at a different moment.
 #[test]
-fn scenario_32_multis_that_fail_between_sequential_creates() {
+fn multis_that_fail_between_sequential_creates() {
     for crash_ms in 0..20 {
         for is_leader in [true, false] {
             let run = || {

@@ -29,7 +29,7 @@ fn change(ensemble: &mut Ensemble, client: usize, round: usize) {
 /// The leader sends the whole tree while clients continue to make all kinds of changes. In each run, the learner's disk
 /// fails at a different operation while the learner replaces its data with this tree.
 #[test]
-fn scenario_08_a_tree_that_changes_while_it_is_sent() {
+fn a_tree_that_changes_while_it_is_sent() {
     let scenario = |operation: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(operation, plan)?;
         let leader = ensemble.leader()?;
@@ -64,7 +64,7 @@ fn scenario_08_a_tree_that_changes_while_it_is_sent() {
 /// A server has received the whole tree, so its log lacks the older transactions. It becomes leader, and must
 /// synchronize a server that needs some of them.
 #[test]
-fn scenario_10_a_log_with_a_hole_is_not_sent_across_it() {
+fn a_log_with_a_hole_is_not_sent_across_it() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let first = ensemble.leader()?;
@@ -113,7 +113,7 @@ fn comes_back_under_load(seed: u64, plan: Plan) -> Result<(), Violation> {
 }
 
 #[test]
-fn scenario_11_proposals_and_commits_around_newleader() {
+fn proposals_and_commits_around_newleader() {
     holds(
         plan(3),
         comes_back_under_load,
@@ -124,7 +124,7 @@ fn scenario_11_proposals_and_commits_around_newleader() {
 /// Followers of some Java releases acknowledge the transactions of a history one by one, before they acknowledge the
 /// whole history.
 #[test]
-fn scenario_12_acknowledgements_come_before_that_of_newleader() {
+fn acknowledgements_come_before_that_of_newleader() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         ensemble.acknowledge_early();

@@ -6,7 +6,7 @@ use crate::{holds, plan, with_seeds, write};
 
 /// Once the other servers have elected a new leader, the old leader must not answer any `sync`.
 #[test]
-fn scenario_18_a_leader_that_is_cut_off_answers_no_sync() {
+fn a_leader_that_is_cut_off_answers_no_sync() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let old = ensemble.leader()?;
@@ -65,7 +65,7 @@ fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
 }
 
 #[test]
-fn scenario_19_one_direction_of_one_link_is_lost() {
+fn one_direction_of_one_link_is_lost() {
     for from_leader in [false, true] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
@@ -90,7 +90,7 @@ fn scenario_19_one_direction_of_one_link_is_lost() {
 
 /// The leader disconnects a follower that is too slow. The follower returns later.
 #[test]
-fn scenario_22_a_slow_follower() {
+fn a_slow_follower() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -109,7 +109,7 @@ fn scenario_22_a_slow_follower() {
 
 /// A server whose weight is zero follows, but never leads.
 #[test]
-fn scenario_28_groups_and_a_server_without_weight() {
+fn groups_and_a_server_without_weight() {
     with_seeds(|seed| {
         let plan = Plan {
             groups: &[&[1, 1, 0], &[1, 1, 1], &[1]],
@@ -133,7 +133,7 @@ fn scenario_28_groups_and_a_server_without_weight() {
 }
 
 #[test]
-fn scenario_35_clocks_jump_and_servers_stop_for_a_while() {
+fn clocks_jump_and_servers_stop_for_a_while() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(5))?;
         for round in 0..6 {
@@ -171,7 +171,7 @@ fn a_leader_that_is_told_to_end_is_replaced_at_once() {
 /// Notifications are lost, duplicated, delayed and reordered. Some arrive just after a server has stopped waiting for a
 /// better vote.
 #[test]
-fn scenario_17_notifications_are_lost_doubled_and_late() {
+fn notifications_are_lost_doubled_and_late() {
     for voters in [3, 5] {
         holds(
             plan(voters),
@@ -204,7 +204,7 @@ fn scenario_17_notifications_are_lost_doubled_and_late() {
 /// The connections between a new leader and its voters break before its epoch is established. Each run breaks them
 /// after a different packet.
 #[test]
-fn scenario_20_voters_leave_a_leader_before_its_epoch_begins() {
+fn voters_leave_a_leader_before_its_epoch_begins() {
     for packets in 0..8 {
         for both in [false, true] {
             let run = || {
@@ -229,7 +229,7 @@ fn scenario_20_voters_leave_a_leader_before_its_epoch_begins() {
 /// A follower needs almost all of `initLimit`, or more, to receive and log the history. At first, the ensemble serves
 /// clients without this follower. Eventually, the follower joins.
 #[test]
-fn scenario_20_a_follower_is_slow_to_take_a_history_over() {
+fn a_follower_is_slow_to_take_a_history_over() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
@@ -255,7 +255,7 @@ fn scenario_20_a_follower_is_slow_to_take_a_history_over() {
 
 /// Wall clocks are set ahead and back. This must not matter, because timeouts depend only on the monotonic clock.
 #[test]
-fn scenario_35_wall_clocks_are_set() {
+fn wall_clocks_are_set() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;

@@ -35,7 +35,7 @@ fn acls(tree: &mut Tree) -> i32 {
 }
 
 #[test]
-fn scenario_33_replay_onto_any_later_state_gives_the_same_result() {
+fn replay_onto_any_later_state_gives_the_same_result() {
     each_seed(30, |random| {
         let settings = random::settings(random);
         let quotas = random.pick(&[QuotaNodes::Fixed, QuotaNodes::Free]);
