@@ -226,7 +226,7 @@ impl<O: Outside> Member<O> {
                 let valid = out
                     .host()
                     .read(|_, outputs| node.learner_revalidates(key, session, timeout_ms, now, outputs));
-                let has_in_flight = valid && node.has_in_flight(session);
+                let has_in_flight = valid && node.look_up_in_flight(session).is_some();
                 // A Java follower with observers compares each answer only with its oldest request, and waits forever
                 // if the answers come in another order. Source: `ObserverMaster.revalidateLearnerSession`.
                 let is_behind = matches!(&self.duty, Duty::Leading(leading) if leading.is_revalidating(id));

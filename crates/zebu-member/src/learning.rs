@@ -230,8 +230,7 @@ impl<O: Outside> Member<O> {
             LearnerEffect::Truncate(wanted) => {
                 out.note(Event::Truncating(wanted));
                 out.flush_links();
-                out.truncate_log(wanted)?;
-                let last = self.reload(out)?.last();
+                let last = self.reload(out, Some(wanted))?.last();
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
             // The connection receives the tree, and reports when it is complete. Drop the old tree now to save memory.
@@ -318,9 +317,7 @@ impl<O: Outside> Member<O> {
             return Ok(());
         };
         out.flush_links();
-        out.install_tree(received, zxid)?;
-        self.node.log_ends_with(zxid);
-        self.is_disk_behind = false;
+        self.replace_files(out, received, zxid)?;
         self.follow_up(out, |peer, _, effects| peer.snapshot_installed(effects));
         Ok(())
     }

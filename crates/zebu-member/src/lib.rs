@@ -24,6 +24,7 @@ extern crate alloc;
 mod asked;
 mod early_clients;
 mod fault;
+mod files;
 mod leading;
 mod learning;
 mod member;

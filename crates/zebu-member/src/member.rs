@@ -11,7 +11,7 @@ use zebu_node::{
 };
 use zebu_proto::quorum::{Notification, PeerEpoch, QuorumConfig, Round};
 use zebu_proto::{Millis, Sid, Zxid};
-use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer, RecentHistory, Vote};
+use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer, Vote};
 
 use crate::early_clients::EarlyClients;
 use crate::fault::Fault;
@@ -422,7 +422,7 @@ impl<O: Outside> Member<O> {
         if first > now {
             return Ok(());
         }
-        if !self.has(Fault::JudgesAfterPause) && !self.punctuality.may_judge(first, now, self.config.tick_ms) {
+        if !self.has(Fault::JudgesAfterPause) && !self.punctuality.try_begin_check(first, now, self.config.tick_ms) {
             return Ok(());
         }
         if due.is_some_and(|due| due <= now) {
@@ -478,6 +478,7 @@ impl<O: Outside> Member<O> {
         } else if self.writes_log() {
             self.node.write_log(out.host())?
         } else {
+            self.is_disk_behind = true;
             self.node.skip_log()
         };
         self.flushed(out, last)
@@ -485,8 +486,8 @@ impl<O: Outside> Member<O> {
 
     /// Applies committed transactions and sends the replies.
     pub(crate) fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
-        let writes_log = !self.is_disk_behind;
-        self.node.commit_all(out.host(), writes_log)
+        let may_snapshot = self.may_snapshot();
+        self.node.commit_all(out.host(), may_snapshot)
     }
 
     /// Passes an event to the peer, and carries out the effects that the peer requests. First proposes all prepared
@@ -629,35 +630,15 @@ impl<O: Outside> Member<O> {
         self.ending = Some(Ending { has_left, ..ending });
     }
 
-    /// Returns whether this server has logged all its transactions, and applied all committed ones.
-    pub fn is_finished(&self) -> bool {
-        !self.node.is_logging() && !self.node.can_commit()
-    }
-
-    /// Returns whether the disk will contain the whole state of the tree once all logged transactions are durable.
-    pub const fn has_complete_log(&self) -> bool {
-        self.node.is_from_disk() && !self.is_disk_behind
+    /// Returns whether this server has logged all its transactions, applied all committed ones, and needs nothing from
+    /// other servers. If `is_late`, the time to wait for other servers is over.
+    pub fn is_finished(&self, is_late: bool) -> bool {
+        !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }
 
     /// Returns whether accepted work still depends on other servers: the last proposals of a leader, or the requests
     /// that a learner has forwarded.
-    pub fn needs_others(&self) -> bool {
+    fn needs_others(&self) -> bool {
         self.node.role() == NodeRole::Leading || self.node.has_waiting()
-    }
-
-    /// Reads the history from disk again, and continues from there. Returns the end of the history.
-    pub(crate) fn reload(&mut self, out: &mut O) -> Result<RecentHistory, Stopped> {
-        let recent = out.reload()?;
-        let last = recent.last();
-        if self.is_disk_behind {
-            // Transactions that were only in memory are lost. Read the epoch of the remaining history from disk.
-            let epoch = out.load_current_epoch(last)?;
-            self.peer.history_is_of(epoch);
-            self.is_disk_behind = false;
-        }
-        let node = &mut self.node;
-        out.host().read(|replica, _| node.replaced(replica, false));
-        self.node.log_ends_with(last);
-        Ok(recent)
     }
 }

@@ -48,26 +48,32 @@ pub trait Outside {
     /// If the disk fails.
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped>;
 
-    /// Removes all transactions after `last` from the log, if possible. The driver then reads the history again to find
-    /// out what remains.
+    /// Closes the log and abandons unfinished snapshots. The member calls this only while nothing is being logged, and
+    /// logs nothing until [`Outside::resume_files`].
+    fn release_files(&mut self);
+
+    /// Continues the log after the transaction `last`, and allows snapshots again.
+    fn resume_files(&mut self, last: Zxid);
+
+    /// Removes all transactions after `last` from the log, if possible. The member then reads the history again to find
+    /// out what remains. Called only while the files are released.
     ///
     /// # Errors
     /// If the disk fails.
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped>;
 
     /// Reads the tree and the history from disk again, and replaces the applied tree. Returns the end of the history.
-    /// Called only while nothing is being logged and no client is being served.
+    /// Called only while the files are released and no client is being served.
     ///
     /// # Errors
     /// If the disk fails, or its files are invalid.
     fn reload(&mut self) -> Result<RecentHistory, Stopped>;
 
-    /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
-    /// Called only while nothing is being logged.
+    /// Replaces all data on disk with a tree that the leader has sent. Called only while the files are released.
     ///
     /// # Errors
     /// If the disk fails.
-    fn install_tree(&mut self, received: Self::ReceivedTree, last: Zxid) -> Result<(), Stopped>;
+    fn install_tree(&mut self, received: Self::ReceivedTree) -> Result<(), Stopped>;
 
     /// Replaces the applied tree. Called only while no client is being served.
     fn replace_tree(&mut self, tree: Tree);

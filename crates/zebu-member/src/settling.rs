@@ -84,7 +84,7 @@ impl<O: Outside> Member<O> {
         }
         let must_reload = settling.must_reload || self.has(Fault::ReadsAgain);
         if must_reload {
-            let recent = self.reload(out)?;
+            let recent = self.reload(out, None)?;
             return self.look(out, recent.last(), Some(recent));
         }
         let last = self.node.last_prepared();

@@ -19,15 +19,12 @@ impl<O: Outside> Member<O> {
         !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid)
     }
 
-    /// Returns whether to log transactions. As soon as one transaction is not logged, the history on disk is
-    /// incomplete.
-    pub(crate) fn writes_log(&mut self) -> bool {
+    /// Returns whether to log transactions.
+    pub(crate) fn writes_log(&self) -> bool {
         // A log must not contain gaps. So a server that becomes a voter first discards the transactions that are only
         // in memory, by reading its history from disk again.
         let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
-        let writes = self.config.observer_writes_log || begins_to_vote;
-        self.is_disk_behind |= !writes;
-        writes
+        self.config.observer_writes_log || begins_to_vote
     }
 
     /// Returns whether other servers would rely on transactions that this server has only in memory. If so, it must not

@@ -77,11 +77,11 @@ pub trait Outputs<C> {
     /// Reports that the session of a connection still has writes from earlier connections in flight. Until
     /// [`Outputs::caught_up`] is called, the driver must pass all requests of this connection to the node, so that its
     /// reads wait for these writes. Called right before [`Outputs::established`].
-    fn must_catch_up(&mut self, conn: &C) {
+    fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }
 
-    /// Reports that the writes announced by [`Outputs::must_catch_up`] have taken effect.
+    /// Reports that the writes announced by [`Outputs::begin_catch_up`] have taken effect.
     fn caught_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -81,11 +81,10 @@ pub struct Progress {
     pub applied: Zxid,
     /// Number of transactions applied since the start.
     pub count: u64,
-    /// Whether the files on disk will contain everything in the tree as soon as the whole log is durable. Because other
-    /// servers may be faster, transactions can be committed and applied before they are durable in this server's own
-    /// log. A snapshot may therefore begin before its last transaction is durable here, but must not be completed
-    /// before that.
-    pub has_whole_log: bool,
+    /// Whether a snapshot may begin now. Because other servers may be faster, transactions can be committed and applied
+    /// before they are durable in this server's own log. A snapshot may therefore begin before its last transaction is
+    /// durable here, but must not be completed before that.
+    pub may_snapshot: bool,
     /// Number of times that the tree differed from the leader's tree, and the last transaction after which it did.
     pub divergences: (u64, Option<Divergence>),
 }

@@ -36,7 +36,7 @@ pub use log_batch::LogBatch;
 pub use node::forwarded::for_any_leader;
 pub use node::learn::AppendError;
 pub use node::reconfig::{Membership, ReconfigRefusal};
-pub use node::requests::{Abandoned, ClientRequests, SessionRequest};
+pub use node::requests::{Abandoned, ClientRequests, SessionRequest, needs_node};
 pub use node::restore::RestoreStep;
 pub use node::{LearnerKey, Node, NodeConfig, NodeRole, Now, PendingConnect};
 pub use output::{Chunk, Mark, Rope};

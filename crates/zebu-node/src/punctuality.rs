@@ -14,9 +14,9 @@ pub struct Punctuality {
 }
 
 impl Punctuality {
-    /// Returns whether timeouts that were due at `due` may be checked at `now`. If the process is late by `late_ms` or
-    /// more, it was probably paused, so the check is postponed briefly.
-    pub fn may_judge(&mut self, due: Millis, now: Millis, late_ms: u64) -> bool {
+    /// Begins a check of the timeouts that were due at `due`. If the process is late by `late_ms` or more, it was
+    /// probably paused: the check is then postponed briefly, and the result is `false`.
+    pub fn try_begin_check(&mut self, due: Millis, now: Millis, late_ms: u64) -> bool {
         match self.catches_up_until {
             Some(until) if now < until => false,
             Some(_) => {
@@ -46,11 +46,11 @@ mod tests {
     fn silence_is_judged_a_moment_after_a_pause() {
         let mut punctuality = Punctuality::default();
         let due = Millis(1000);
-        assert!(punctuality.may_judge(due, Millis(1100), 500));
-        assert!(!punctuality.may_judge(due, Millis(1500), 500));
+        assert!(punctuality.try_begin_check(due, Millis(1100), 500));
+        assert!(!punctuality.try_begin_check(due, Millis(1500), 500));
         assert_eq!(punctuality.postpone(due), Millis(1600));
-        assert!(!punctuality.may_judge(due, Millis(1599), 500));
-        assert!(punctuality.may_judge(due, Millis(1600), 500));
+        assert!(!punctuality.try_begin_check(due, Millis(1599), 500));
+        assert!(punctuality.try_begin_check(due, Millis(1600), 500));
         assert_eq!(punctuality.postpone(due), due);
     }
 }

@@ -8,9 +8,9 @@ use tokio::net::TcpStream;
 
 use crate::accepted::{Accepted, InTurn};
 use crate::admission::{Admission, Descriptors, Place, User};
-use crate::client_port;
 use crate::config::Listen;
 use crate::greeting::{Greeters, Port};
+use crate::listeners;
 use crate::shared::Shared;
 use crate::thread::PanicGuard;
 
@@ -64,7 +64,7 @@ impl Acceptor {
             };
             match accepted {
                 Ok((socket, peer)) => {
-                    let peer = client_port::canonical(peer);
+                    let peer = listeners::canonical(peer);
                     let place = if descriptors.are_short(&socket) {
                         tracing::warn!(%peer, "connection closed: too many open files (ulimit -n)");
                         None
@@ -114,7 +114,7 @@ impl Acceptor {
         let mut old = Some(old);
         let mut is_told = false;
         loop {
-            let bound = client_port::bind(wanted, self.shared.config.client_port_listen_backlog)
+            let bound = listeners::bind(wanted, self.shared.config.client_port_listen_backlog)
                 .and_then(|listener| Ok(tokio::net::TcpListener::from_std(listener)?));
             match bound {
                 Ok(listener) => {

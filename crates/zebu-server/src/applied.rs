@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use zebu_node::Replica;
+use zebu_tree::Tree;
 
 /// The applied state and its lock, with a generation number for its tree.
 pub(crate) struct Applied {
@@ -26,9 +27,11 @@ impl Applied {
         self.tree_generation.load(Ordering::Acquire)
     }
 
-    /// Records that the tree has been replaced. The caller holds the write lock.
-    pub(crate) fn next_tree_generation(&self) {
+    /// Replaces the tree, and returns the previous one.
+    pub(crate) fn replace_tree(&self, tree: Tree) -> Tree {
+        let mut replica = self.replica.write();
         self.tree_generation.fetch_add(1, Ordering::AcqRel);
+        replica.replace(tree)
     }
 }
 

@@ -144,9 +144,6 @@ impl Client {
                 return Box::pin(self.drain()).await;
             }
             let is_blocked = self.write();
-            self.conn
-                .outbox
-                .count(&mut self.conn.outbox.peek(), &self.shared.limits);
             if flow == Flow::Wait && !is_blocked && self.incoming.may_go_on() {
                 // The connection was paused because of unsent output, which has now been sent. Let the other
                 // connections on this thread run first.
@@ -228,7 +225,7 @@ impl Client {
 
     /// Writes waiting output. Returns whether the socket accepts no more at the moment.
     fn write(&self) -> bool {
-        let flushed = self.conn.outbox.flush();
+        let flushed = self.conn.outbox.flush(&self.shared.limits);
         if flushed == Flushed::Broken {
             self.conn.output_failed();
         }

@@ -2,16 +2,16 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use socket2::{Domain, Protocol, Socket, Type};
 use zebu_tls::{TlsContext, Use};
 
 use crate::config::{Config, FourLetterWords, Listen};
+use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
@@ -71,7 +71,7 @@ impl ClientPorts {
                 let accept = |listener: &Option<TcpListener>| Some(listener.as_ref()?.accept().ok()?.0);
                 while accept(&self.secure).is_some() {}
                 while let Some(socket) = accept(&self.plain) {
-                    if words.is_some_and(|words| !is_answered(&socket, words)) {
+                    if words.is_some_and(|words| !try_answer(&socket, words)) {
                         silent.push_back((socket, Instant::now()));
                     }
                     if silent.len() > SILENT_MAX {
@@ -79,7 +79,7 @@ impl ClientPorts {
                     }
                 }
                 silent.retain(|(socket, since)| {
-                    since.elapsed() < SILENCE && words.is_some_and(|words| !is_answered(socket, words))
+                    since.elapsed() < SILENCE && words.is_some_and(|words| !try_answer(socket, words))
                 });
             }
         };
@@ -106,7 +106,7 @@ impl ClientPorts {
 }
 
 /// If a four-letter word has arrived on a new connection, answers it. Returns `false` if nothing has arrived yet.
-fn is_answered(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
+fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
     // Read more than the word: closing a socket with unread bytes could destroy the answer.
     let mut received = [0; 64];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
@@ -130,15 +130,6 @@ impl<F: FnMut()> Drop for Finally<F> {
     }
 }
 
-/// Returns the address of a client or another server in its usual form. A socket for IPv6 reports `10.0.0.7` as
-/// `::ffff:10.0.0.7`.
-pub(crate) fn canonical(peer: SocketAddr) -> SocketAddr {
-    match peer.ip().to_canonical() {
-        address @ IpAddr::V4(_) => SocketAddr::new(address, peer.port()),
-        IpAddr::V6(_) => peer,
-    }
-}
-
 /// Reads the private key and the trusted certificates if a client port accepts TLS.
 ///
 /// # Errors
@@ -155,49 +146,6 @@ pub(crate) fn tls(config: &Config) -> Result<Option<Arc<TlsContext>>, StartError
     let context = TlsContext::new(config.client_tls.settings.clone(), Use::Accept)
         .map_err(|error| StartError::Config(format!("TLS for clients (settings that begin with ssl.): {error}")))?;
     Ok(Some(Arc::new(context)))
-}
-
-/// Opens a client port.
-///
-/// # Errors
-/// If the address is already in use or does not belong to this machine.
-pub(crate) fn bind(listen: Listen, backlog: Option<u32>) -> Result<TcpListener, StartError> {
-    let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, listen.port));
-    match listen.host {
-        Some(host) => bind_to(SocketAddr::from((host, listen.port)), backlog),
-        // Listen on IPv6 and IPv4 with one socket, or only on IPv4 if the machine has no IPv6.
-        None => bind_to(any, backlog).or_else(|error| {
-            let StartError::Bind { source, .. } = &error else {
-                return Err(error);
-            };
-            if source.kind() == ErrorKind::AddrInUse {
-                return Err(error);
-            }
-            bind_to(SocketAddr::from((IpAddr::from([0, 0, 0, 0]), listen.port)), backlog)
-        }),
-    }
-}
-
-fn bind_to(address: SocketAddr, backlog: Option<u32>) -> Result<TcpListener, StartError> {
-    /// Length of the queue of connections that have not been accepted yet. Java's default is 50. A longer queue avoids
-    /// refused connections when many clients reconnect at the same time.
-    const BACKLOG: i32 = 1024;
-    let listen = || {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        if address.is_ipv6() {
-            socket.set_only_v6(false)?;
-        }
-        socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(
-            backlog
-                .and_then(|backlog| i32::try_from(backlog).ok())
-                .unwrap_or(BACKLOG),
-        )?;
-        socket.set_nonblocking(true)?;
-        Ok(TcpListener::from(socket))
-    };
-    listen().map_err(|source| StartError::Bind { address, source })
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ use zebu_tls::Records;
 use zebu_tree::access;
 
 use crate::accepted::Secured;
+use crate::java_text::Host;
 use crate::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
 use crate::outbox::Outbox;
-use crate::words::Host;
 
 /// The state of a connection that several threads share. The read half of the socket is not part of it: it belongs to
 /// the task that serves the connection.
@@ -233,9 +233,9 @@ impl Conn {
         self.has_no_output.load(Ordering::Acquire)
     }
 
-    /// Returns whether the client has stalled in the middle of a large request: in each of the last two periods between
-    /// checks, it sent almost nothing. Call this once per periodic check.
-    pub(crate) fn has_paused(&self) -> bool {
+    /// Measures how much of a large request has arrived since the last periodic check. Returns whether the client has
+    /// stalled: in each of the last two periods, it sent almost nothing.
+    pub(crate) fn sample_pause(&self) -> bool {
         let bytes = self.unfinished.load(Ordering::Relaxed);
         let before = self.unfinished_before.swap(bytes, Ordering::Relaxed);
         let is_same = bytes >= before && ((bytes - before) as u64) < PROGRESS_BYTES_MIN;

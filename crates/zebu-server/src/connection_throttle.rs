@@ -87,7 +87,7 @@ impl Bucket {
             Wanted::Renewal => u64::from(self.config.renew_session_weight),
         };
         self.fill(now);
-        if !self.is_lucky(now) {
+        if !self.draw_admission(now) {
             return None;
         }
         self.tokens = self.tokens.checked_sub(needed)?;
@@ -104,7 +104,7 @@ impl Bucket {
         }
     }
 
-    fn is_lucky(&mut self, now: Millis) -> bool {
+    fn draw_admission(&mut self, now: Millis) -> bool {
         let Some(freeze_time_ms) = self.config.freeze_time_ms else {
             return true;
         };

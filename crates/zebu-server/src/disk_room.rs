@@ -1,21 +1,15 @@
 //! Keeps a reserve of free disk space. If less space is free, the server refuses writes from clients, but continues to
 //! serve reads. The operator can then free some space before the disk is full, which would stop the server.
 //!
-//! A separate thread measures the free space, because the file system may be slow to answer. All other threads only
-//! read the last result.
+//! A separate thread (`room_thread`) measures the free space, because the file system may be slow to answer. All other
+//! threads only read the last result.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::config::Config;
-use crate::events::NodeEvent;
-use crate::shared::Shared;
-use crate::thread::guarded;
 
 /// Maximum default reserve, in bytes. Even a fast disk needs a few seconds to write this much data.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
@@ -114,7 +108,16 @@ impl DiskRoom {
         Some(place.free().saturating_sub(place.reserve()))
     }
 
+    /// Returns whether there is a reserve, for which the free space must be measured.
+    pub(crate) const fn is_measured(&self) -> bool {
+        !self.places.is_empty()
+    }
+
     /// Measures the free space in each directory. Returns how long to wait before the next measurement.
+    pub(crate) fn measure_disks(&self) -> Duration {
+        self.measure(space)
+    }
+
     fn measure(&self, measure: impl Fn(&Path) -> Option<Space>) -> Duration {
         let mut pause = RELAXED;
         for place in &self.places {
@@ -200,56 +203,13 @@ fn space(dir: &Path) -> Option<Space> {
     })
 }
 
-/// The thread that measures the free space. Dropping the value stops the thread.
-pub(crate) struct RoomThread {
-    stop: Option<SyncSender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl RoomThread {
-    /// Measures the free space once, and then starts the thread. Returns `None` if there is no reserve.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
-    pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
-        if shared.disk_room.places.is_empty() {
-            return Ok(None);
-        }
-        let mut pause = shared.disk_room.measure(space);
-        let (stop, stopped) = sync_channel(0);
-        let of_thread = shared.clone();
-        let thread = guarded(shared, "zebu-room", move || {
-            let shared = of_thread;
-            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-                let was_low = shared.disk_room.is_low();
-                pause = shared.disk_room.measure(space);
-                if shared.disk_room.is_low() != was_low {
-                    // Wake the node thread, which checks the result after each batch of events.
-                    shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
-                }
-            }
-        })?;
-        Ok(Some(Self {
-            stop: Some(stop),
-            thread: Some(thread),
-        }))
-    }
-}
-
-impl Drop for RoomThread {
-    fn drop(&mut self) {
-        self.stop = None;
-        if let Some(thread) = self.thread.take() {
-            // Ignore a panic in the thread, because `guarded` has already reported it.
-            let _ = thread.join();
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc::sync_channel;
+
     use super::*;
     use crate::Server;
+    use crate::events::NodeEvent;
     use crate::stalled_tests::support::{Client, create, op, path, until};
 
     const MIB: u64 = 1 << 20;

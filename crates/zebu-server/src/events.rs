@@ -9,7 +9,7 @@ use zebu_node::{ClientRequests, ConnId, LogBatch, Node, PendingConnect, RestoreS
 
 use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
-use crate::ensemble::events::PeerEvent;
+use crate::links::events::PeerEvent;
 
 /// Maximum amount of client work, measured in requests, that the node thread takes from the queue in one step. Handling
 /// it takes a few milliseconds. The only exception is a single event that contains more requests, because they arrived

@@ -1,10 +1,12 @@
 //! Measures how long the threads that serve clients did not run, because the process or the machine was paused.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use zebu_proto::Millis;
 
-use crate::sweeper::SWEEP_INTERVAL;
+/// Interval between two checks of all connections, and thus between two heartbeats.
+pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Shows whether the threads that serve clients are running. One of these threads updates this value at each periodic
 /// check of all connections.
@@ -56,7 +58,7 @@ impl Heartbeat {
 }
 
 fn interval_ms() -> u64 {
-    u64::try_from(SWEEP_INTERVAL.as_millis()).unwrap_or(u64::MAX)
+    u64::try_from(INTERVAL.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -17,8 +17,8 @@ const REMEMBERED_MAX: usize = 256;
 pub(crate) struct KnownFaults(Mutex<BTreeMap<(IpAddr, Cow<'static, str>), Instant>>);
 
 impl KnownFaults {
-    /// Returns whether to log a client's error. Errors that were logged recently are not logged again.
-    pub(crate) fn is_news(&self, address: IpAddr, fault: impl Into<Cow<'static, str>>, now: Instant) -> bool {
+    /// Remembers a client's error, and returns whether to log it. Errors that were logged recently are not logged again.
+    pub(crate) fn remember(&self, address: IpAddr, fault: impl Into<Cow<'static, str>>, now: Instant) -> bool {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             known.retain(|_, logged| now.saturating_duration_since(*logged) < QUIET);
@@ -36,7 +36,7 @@ impl KnownFaults {
 
     /// Logs why a client was refused: as a warning, or at level `debug` if the same reason was logged recently.
     pub(crate) fn refused(&self, peer: SocketAddr, cause: &str) {
-        if self.is_news(peer.ip(), cause.to_owned(), Instant::now()) {
+        if self.remember(peer.ip(), cause.to_owned(), Instant::now()) {
             tracing::warn!(%peer, cause, "connection refused; repetitions are logged at level debug");
         } else {
             tracing::debug!(%peer, cause, "connection refused");
@@ -75,12 +75,12 @@ mod tests {
             IpAddr::from([127, 0, 0, 1]),
             IpAddr::from([127, 0, 0, 2]),
         );
-        assert!(known.is_news(one, "a", start));
-        assert!(known.is_news(one, "b", start));
-        assert!(known.is_news(other, "a", start));
-        assert!(!known.is_news(one, "a", start + QUIET / 2));
-        assert!(known.is_news(one, "a", start + QUIET));
-        assert!(!known.is_news(one, "a", start + QUIET * 3 / 2));
+        assert!(known.remember(one, "a", start));
+        assert!(known.remember(one, "b", start));
+        assert!(known.remember(other, "a", start));
+        assert!(!known.remember(one, "a", start + QUIET / 2));
+        assert!(known.remember(one, "a", start + QUIET));
+        assert!(!known.remember(one, "a", start + QUIET * 3 / 2));
     }
 
     #[test]
@@ -88,8 +88,8 @@ mod tests {
         let known = KnownFaults::default();
         let start = Instant::now();
         let addresses = (0..1000_u16).map(|number| IpAddr::from([0, 0, 0, 0, 0, 0, 1, number]));
-        let logged = addresses.filter(|address| known.is_news(*address, "a", start)).count();
+        let logged = addresses.filter(|address| known.remember(*address, "a", start)).count();
         assert_eq!(logged, REMEMBERED_MAX);
-        assert!(known.is_news(IpAddr::from([127, 0, 0, 1]), "a", start + QUIET));
+        assert!(known.remember(IpAddr::from([127, 0, 0, 1]), "a", start + QUIET));
     }
 }

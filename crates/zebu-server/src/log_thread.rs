@@ -74,14 +74,10 @@ impl Log {
         }
     }
 
-    /// Closes the log files. No batch may be in progress, and none may be written until [`Log::renew`] is called.
-    pub(crate) fn release(&self) {
-        self.writer.lock().take();
-    }
-
-    /// Resumes writing after [`Log::release`], with a new writer.
-    pub(crate) fn renew(&self, writer: LogWriter) {
-        *self.writer.lock() = Some(writer);
+    /// Closes the current log file, and continues with `writer`. No batch may be in progress, and none may be written
+    /// while there is no writer.
+    pub(crate) fn replace(&self, writer: Option<LogWriter>) {
+        *self.writer.lock() = writer;
     }
 
     /// Returns the total size of all transactions flushed so far, in bytes. This never waits for the disk.

@@ -15,11 +15,11 @@ use crate::conn::ConnHandle;
 use crate::events::{NodeEvent, RestoreRequest, ServerNode};
 use crate::leftovers;
 use crate::log_thread::Log;
+use crate::node_times::NodeTimes;
 use crate::replies::Replies;
 use crate::restore::RestoreSteps;
 use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
-use crate::stats::NodeTimes;
 
 /// If this process was paused for at least this many milliseconds, a warning is logged.
 const PAUSE_MS: u64 = 1000;
@@ -63,13 +63,12 @@ pub(crate) trait Driver {
     /// has passed, requests that depend on other servers are ignored.
     fn is_finished(&self, is_late: bool) -> bool;
 
-    /// Returns whether the disk will contain the whole tree once all transactions in the log are durable. Only then can
-    /// a snapshot be taken.
+    /// Returns whether the disk will contain the whole tree once all transactions in the log are durable. If not,
+    /// unfinished snapshots are abandoned.
     fn has_complete_log(&self) -> bool;
 
-    /// Returns whether this server's data is complete. If not, the server must not write a snapshot: after a restart,
-    /// the incomplete data would look complete, and the server would use it to vote.
-    fn is_trusted(&self) -> bool;
+    /// Returns whether a snapshot may begin.
+    fn may_snapshot(&self) -> bool;
 
     /// Closes all connections to other servers. The caller then stops the log and the snapshots.
     fn end(self) -> ServerHost;
@@ -145,11 +144,11 @@ fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEv
     if driver.has_complete_log() {
         let logged = driver.node().last_logged();
         driver.host().snapshots.logged(logged);
-        if shared.snapshot_requests.is_any() && driver.is_trusted() {
-            driver.host().take_snapshot();
-        }
     } else {
         driver.host().snapshots.give_up();
+    }
+    if shared.snapshot_requests.is_any() && driver.may_snapshot() {
+        driver.host().take_snapshot();
     }
     let node = driver.node();
     let store = |counter: &std::sync::atomic::AtomicU64, count: usize| counter.store(count as u64, Ordering::Relaxed);
@@ -286,7 +285,7 @@ impl Driver for Alone {
         node.refuse_writes(!host.has_room());
         let (due, now) = (self.next_expiry, host.now().mono);
         let late_ms = u64::from(host.shared.config.tick_time_ms);
-        if due <= now && self.punctuality.may_judge(due, now, late_ms) {
+        if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
             // Report to the node that other threads served the clients while this thread waited for the disk.
             // Otherwise, the sessions of dead clients would never expire on a slow disk.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
@@ -304,7 +303,7 @@ impl Driver for Alone {
         !self.is_busy()
     }
 
-    fn is_trusted(&self) -> bool {
+    fn may_snapshot(&self) -> bool {
         true
     }
 
@@ -362,7 +361,7 @@ impl ServerHost {
         std::mem::replace(&mut self.disk_time, Duration::ZERO)
     }
 
-    /// Begins a snapshot if one is due or requested. Call this only while [`Driver::has_complete_log`] holds.
+    /// Begins a snapshot if one is due or requested. Call this only while [`Driver::may_snapshot`] holds.
     pub(crate) fn take_snapshot(&mut self) {
         let (count, log_bytes) = (self.applied_count, self.log.bytes());
         let tree_bytes = || snapshots::tree_bytes(self.shared.replica.read().tree());
@@ -446,7 +445,7 @@ impl Host for ServerHost {
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
         // After a snapshot, the log continues in a new file. At this point, no thread is writing to the current file.
         let first = batch.records().next().map(|(zxid, _)| zxid);
-        if first.is_some_and(|first| self.snapshots.wants_roll(first)) && !self.log.roll() {
+        if first.is_some_and(|first| self.snapshots.rolls.take_due(first)) && !self.log.roll() {
             return Err(Stopped);
         }
         self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
@@ -467,7 +466,7 @@ impl Host for ServerHost {
     fn applied(&mut self, progress: Progress) -> Result<(), Stopped> {
         self.times.applied(&self.shared.stats, &progress, self.replies.now);
         self.applied_count = progress.count;
-        if progress.has_whole_log {
+        if progress.may_snapshot {
             self.take_snapshot();
         }
         self.report_divergences(&progress);

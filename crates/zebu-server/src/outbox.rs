@@ -9,7 +9,7 @@ use std::task::Poll;
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::net::tcp::OwnedWriteHalf;
-use zebu_node::{Chunk, Rope};
+use zebu_node::{Chunk, Mark, Rope};
 use zebu_proto::Value;
 use zebu_tls::Records;
 
@@ -198,13 +198,14 @@ impl Outbox {
     /// Returns how many bytes of such output are waiting. Data shared with the tree does not count. A large reply that
     /// the client is still reading does not count either, because an event that arrives meanwhile must not close the
     /// connection.
-    pub(crate) fn push(&self, queue: &mut Queue, encode: impl FnOnce(&mut Rope)) -> usize {
+    pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
         }
         let before = queue.rope.copied();
         encode(&mut queue.rope);
         queue.pushed += queue.rope.copied().saturating_sub(before);
+        self.count(queue, limits);
         let writing = match self.writes_shared.load(Ordering::Relaxed) {
             true => 0,
             false => self.writing.load(Ordering::Relaxed),
@@ -212,8 +213,20 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
+    /// Keeps the reply that was appended after `mark` if there is enough memory for its `bytes`, and otherwise removes
+    /// it. Returns whether the reply is kept.
+    pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
+        let fits = limits.may_keep(bytes);
+        if fits {
+            self.count(queue, limits);
+        } else {
+            queue.rope.rollback(mark);
+        }
+        fits
+    }
+
     /// Updates the number of unsent bytes in the server-wide memory limits.
-    pub(crate) fn count(&self, queue: &mut Queue, limits: &Limits) {
+    fn count(&self, queue: &mut Queue, limits: &Limits) {
         let mut copied = queue.rope.copied();
         let mut shared = queue.rope.len() - copied;
         match self.writes_shared.load(Ordering::Relaxed) {
@@ -272,16 +285,16 @@ impl Outbox {
 
     /// Writes output from the node thread. The connection's own task writes the bytes that the socket does not accept
     /// immediately. It also writes all output of TLS connections, because the node thread has no time for encryption.
-    pub(crate) fn flush_from_node(&self) -> Flushed {
+    pub(crate) fn flush_from_node(&self, limits: &Limits) -> Flushed {
         match self.records {
-            None => self.flush(),
+            None => self.flush(limits),
             Some(_) => Flushed::Blocked,
         }
     }
 
     /// Writes output until the socket accepts no more. On a TLS connection, only the task that serves the connection
     /// may call this.
-    pub(crate) fn flush(&self) -> Flushed {
+    pub(crate) fn flush(&self, limits: &Limits) -> Flushed {
         let socket = self.socket.read();
         let Some(socket) = socket.as_ref().map(Socket) else {
             return Flushed::Done;
@@ -293,6 +306,7 @@ impl Outbox {
                 socket,
             }),
         };
+        self.count(&mut self.queue.lock(), limits);
         flushed.unwrap_or(Flushed::Broken)
     }
 
@@ -417,6 +431,13 @@ mod tests {
 
     use super::*;
 
+    fn limits() -> Limits {
+        Limits::new(
+            &crate::config::Limits::default(),
+            &crate::config::RequestThrottle::default(),
+        )
+    }
+
     async fn outbox() -> Outbox {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let socket = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await;
@@ -428,10 +449,7 @@ mod tests {
     #[tokio::test]
     async fn shared_bytes_that_are_not_part_of_the_tree_count_as_memory_of_replies() {
         const LEN: usize = 1 << 20;
-        let limits = Limits::new(
-            &crate::config::Limits::default(),
-            &crate::config::RequestThrottle::default(),
-        );
+        let limits = limits();
         let value = Value::from(&vec![7; LEN][..]);
         for total in [LEN, 2 * LEN] {
             let outbox = outbox().await;
@@ -445,13 +463,17 @@ mod tests {
 
     #[tokio::test]
     async fn only_unrequested_bytes_count_against_a_stalled_client() {
-        let outbox = outbox().await;
+        let (outbox, limits) = (outbox().await, limits());
         let mut queue = outbox.lock();
-        assert_eq!(outbox.push(&mut queue, |rope| rope.put(&[0; 10])), 10);
+        assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
         // The reply that the client has requested does not count toward the result, but the event after it does.
         queue.rope.put(&[0; 1000]);
-        assert_eq!(outbox.push(&mut queue, |rope| rope.put(&[0; 10])), 20);
+        assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}
-        assert_eq!(outbox.push(&mut queue, |rope| rope.put(&[0; 10])), 10, "all is taken");
+        assert_eq!(
+            outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])),
+            10,
+            "all is taken"
+        );
     }
 }

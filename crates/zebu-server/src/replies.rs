@@ -83,10 +83,9 @@ impl Outputs<ConnHandle> for Replies {
             return;
         }
         let before = queue.rope.len();
-        let pushed = conn.outbox.push(&mut queue, encode);
-        let after = queue.rope.len();
         let limits = &self.shared.limits;
-        conn.outbox.count(&mut queue, limits);
+        let pushed = conn.outbox.push(&mut queue, limits, encode);
+        let after = queue.rope.len();
         let is_hopeless = after > before && limits.is_hopeless(pushed);
         queue.stats.sent += 1;
         let is_noted = std::mem::replace(&mut queue.is_noted, true);
@@ -109,8 +108,9 @@ impl Outputs<ConnHandle> for Replies {
         {
             audit.refused(conn.session(), answered.xid);
         }
-        if answered.op == OpCode::Sync.code() && self.slow.wants(self.now.since(answered.received)) {
-            self.slow.add(conn.session(), conn.peer, &answered, None, self.now);
+        if answered.op == OpCode::Sync.code() {
+            self.slow
+                .observe(|| (conn.session(), conn.peer), &answered, None, self.now);
         }
         self.count_answer(conn, answered);
     }
@@ -121,7 +121,7 @@ impl Outputs<ConnHandle> for Replies {
         self.unanswered += 1;
     }
 
-    fn must_catch_up(&mut self, conn: &ConnHandle) {
+    fn begin_catch_up(&mut self, conn: &ConnHandle) {
         conn.in_flight.fetch_add(1, Ordering::SeqCst);
     }
 
@@ -150,9 +150,8 @@ impl Outputs<ConnHandle> for Replies {
     }
 
     fn answered_write(&mut self, conn: &ConnHandle, answered: Answered, txn: &Txn) {
-        if self.slow.wants(self.now.since(answered.received)) {
-            self.slow.add(conn.session(), conn.peer, &answered, Some(txn), self.now);
-        }
+        self.slow
+            .observe(|| (conn.session(), conn.peer), &answered, Some(txn), self.now);
         self.count_answer(conn, answered);
     }
 
@@ -365,11 +364,10 @@ impl Replies {
             };
             let Some(conn) = next else { return };
             conn.outbox.peek().is_noted = false;
-            let flushed = conn.outbox.flush_from_node();
+            let flushed = conn.outbox.flush_from_node(&self.shared.limits);
             if flushed == Flushed::Broken {
                 conn.output_failed();
             }
-            conn.outbox.count(&mut conn.outbox.peek(), &self.shared.limits);
             let may_resume = conn.is_choked.load(Ordering::Acquire)
                 || conn.is_paused.load(Ordering::SeqCst) && conn.in_flight.load(Ordering::SeqCst) == 0;
             if flushed == Flushed::Blocked || may_resume {

@@ -141,7 +141,7 @@ impl Requests {
             received: 0,
             is_throttled: false,
         };
-        if waited_ms.is_some_and(|waited_ms| turn.is_stale(waited_ms)) {
+        if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
         }
         // Refuse a request that has waited too long, even if it could be executed now.
@@ -196,14 +196,14 @@ impl Turn<'_> {
             return None;
         }
         self.submit();
-        let is_idle = !self.waits_for_answers();
+        let is_idle = !self.pause_if_in_flight();
         if is_idle && limits.may_submit(0) {
             return None;
         }
         // No request is in flight, so no reply will wake this connection. It must wait until other connections use less
         // of the shared limits. The caller checks these limits again just before the wait.
         self.state.waits_for_others = is_idle;
-        // Mark the connection as paused for the statistics, because `waits_for_answers` has cleared the mark if no
+        // Mark the connection as paused for the statistics, because `pause_if_in_flight` has cleared the mark if no
         // request is in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
@@ -217,9 +217,9 @@ impl Turn<'_> {
     /// kind.
     fn run(&mut self, bytes: &[u8]) -> Handled {
         let frame = match RequestFrame::first(bytes, self.shared.frame_bytes_max) {
-            Ok(Some(frame)) if self.has_room_for(&frame) => frame,
+            Ok(Some(frame)) if self.admit_size(frame.bytes()) => frame,
             Ok(Some(_)) => return (0, Flow::Closed),
-            Ok(None) if self.will_have_room(bytes) => return (0, Flow::Read),
+            Ok(None) if self.admit_size(announced_bytes(bytes)) => return (0, Flow::Read),
             Ok(None) => return (0, Flow::Closed),
             Err(len) => {
                 tracing::warn!(peer = %self.conn.peer, session = %self.session, len, limit = self.shared.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
@@ -267,7 +267,7 @@ impl Turn<'_> {
         // Answer this read on the connection's own thread. It would occupy the node thread for too long, and all clients
         // depend on that thread.
         self.submit();
-        if self.waits_for_answers() {
+        if self.pause_if_in_flight() {
             return (0, Flow::Wait);
         }
         self.answer(frame, bytes)
@@ -297,10 +297,9 @@ impl Turn<'_> {
         u32::try_from(bytes).ok()
     }
 
-    /// Returns whether the node thread must handle a request. This is the case for every write, and in an ensemble also
-    /// for every sync.
+    /// Returns whether the node thread must handle a request.
     fn needs_node(&self, op: i32) -> bool {
-        OpCode::is_client_write(op) || op == OpCode::Sync.code() && self.shared.config.is_distributed()
+        zebu_node::needs_node(op, self.shared.config.is_distributed())
     }
 
     /// Returns the complete request at the start of `bytes`, if there is one.
@@ -376,14 +375,12 @@ impl Turn<'_> {
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
-            if !limits.may_keep(copied) {
+            if !self.conn.outbox.keep_reply(queue, limits, &mark, copied) {
                 // Repeat the read once there is enough memory for the reply. Reads have no side effects, so this is
                 // safe.
-                queue.rope.rollback(&mark);
                 self.state.waits_for_room = Some(copied);
                 break;
             }
-            self.conn.outbox.count(queue, limits);
             used += frame.whole.len();
             answers += 1;
             copied_total += copied;
@@ -489,18 +486,9 @@ impl Turn<'_> {
         (used, flow)
     }
 
-    /// Returns whether there is enough memory for a request. Small requests are always accepted.
-    fn has_room_for(&self, frame: &RequestFrame<'_>) -> bool {
-        self.is_acceptable(frame.bytes())
-    }
-
-    /// Returns whether an incomplete request will be accepted. If not, there is no need to receive the rest of it.
-    fn will_have_room(&self, bytes: &[u8]) -> bool {
-        let len = bytes.first_chunk().map_or(0, |len| u32::from_be_bytes(*len));
-        self.is_acceptable(len as usize)
-    }
-
-    fn is_acceptable(&self, bytes: usize) -> bool {
+    /// Rejects a request of this size if there is not enough memory for it, even before all of it has arrived. Returns
+    /// whether the request is admitted. Small requests always are.
+    fn admit_size(&self, bytes: usize) -> bool {
         let fits = self.shared.limits.large.fits(bytes);
         if !fits {
             self.reject_large(bytes);
@@ -513,9 +501,9 @@ impl Turn<'_> {
         self.shared.stats.requests.large_rejected.add(1);
     }
 
-    /// Returns whether the connection has requests in flight. If so, marks the connection as paused, so that the last
-    /// reply wakes its task.
-    fn waits_for_answers(&self) -> bool {
+    /// Marks the connection as paused if it has requests in flight, so that the last reply wakes its task. Returns
+    /// whether there are any.
+    fn pause_if_in_flight(&self) -> bool {
         // The thread that sends the last reply decrements the counter and then reads `is_paused`. This thread does the
         // opposite: it sets `is_paused` and then reads the counter. All these operations are sequentially consistent,
         // so at least one thread notices the other.
@@ -552,6 +540,11 @@ impl Turn<'_> {
             received: self.now,
         }));
     }
+}
+
+/// Returns the length that an incomplete request announces, or 0 if the length has not arrived yet.
+fn announced_bytes(bytes: &[u8]) -> usize {
+    bytes.first_chunk().map_or(0, |len| u32::from_be_bytes(*len)) as usize
 }
 
 /// Returns whether an operation authenticates the client.

@@ -20,7 +20,7 @@ use crate::audit::{self, AuditThreads, ServerEvent};
 use crate::client_port::{self, ClientPorts};
 use crate::clock::Clock;
 use crate::config::{Config, DigestAlgorithm, SnapshotCompression};
-use crate::disk_room::RoomThread;
+use crate::console::Console;
 use crate::ensemble;
 use crate::exit::Fatal;
 use crate::log_thread::Log;
@@ -28,6 +28,7 @@ use crate::metrics::MetricsPorts;
 use crate::node_thread::ServerHost;
 use crate::node_thread::{self, Alone};
 use crate::random::random_seed;
+use crate::room_thread::RoomThread;
 use crate::shared::{ServerRole, Shared};
 use crate::snapshots::{self, Snapshots};
 use crate::start_error::StartError;
@@ -41,6 +42,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A running server. Dropping the value stops the server.
 pub struct Server {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) console: Arc<Console>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The thread that serves the admin port and the metrics ports, if any of them is open.
     http: Mutex<Option<HttpThread>>,
@@ -135,11 +137,14 @@ impl Server {
         shared.stats.quota_refusals = quota_refusals;
         let shared = Arc::new(shared);
         let _ = shared.client_addresses.set(addresses);
-        shared.console.set_client_addresses(addresses);
+        let console = Arc::<Console>::default();
+        console.set_client_addresses(addresses);
         shared.certificates.lock().extend(ports.tls.clone());
         shared.stats.startup.load_ms.add(load_ms, 1);
         shared.stats.startup.txns.add(recovered.txns, 1);
-        let audit = AuditThreads::start(&shared)?;
+        let start_audit =
+            |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));
+        let audit = shared.audit.clone().map(start_audit).transpose()?;
         let room = RoomThread::start(&shared)?;
         // Do not write a snapshot of incomplete data: at the next start, the data would look complete.
         if recovered.needs_snapshot && recovered.trustworthy {
@@ -166,6 +171,7 @@ impl Server {
         // If an error is returned after this point, `server` is dropped, which stops the threads started so far.
         let mut server = Self {
             shared,
+            console,
             threads: Mutex::new(vec![node]),
             http: Mutex::new(http),
             admin_address: admin.as_ref().map(|port| reachable(port.address)),
@@ -180,10 +186,10 @@ impl Server {
             let addresses = metrics_ports.serve(&server.shared, thread)?;
             server.metrics_address = addresses.first().copied().map(reachable);
         }
-        let workers = worker::start(&server.shared, ports)?;
+        let workers = worker::start(&server.shared, &server.console, ports)?;
         server.threads.lock().extend(workers);
         if let Some(port) = admin {
-            port.serve(&server.shared);
+            port.serve(&server.shared, &server.console);
         }
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let [address, secure] = addresses.map(|address| address.map(tracing::field::display));

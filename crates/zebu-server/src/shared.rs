@@ -23,19 +23,18 @@ use crate::clock::Clock;
 use crate::config::{Config, Listen};
 use crate::conn::{Conn, ConnHandle};
 use crate::connection_throttle::ConnectionThrottle;
-use crate::console::Console;
 use crate::disk_room::DiskRoom;
-use crate::ensemble::names::Names;
-use crate::ensemble::stats::LeaderStats;
 use crate::events::{NodeEvent, NodeQueue};
 use crate::exit::Fatal;
 use crate::heartbeat::Heartbeat;
 use crate::known_faults::KnownFaults;
 use crate::limits::Limits;
+use crate::links::leader_stats::LeaderStats;
+use crate::links::names::Names;
 use crate::long_lists::LongLists;
-use crate::snapshots::SnapshotRequests;
+use crate::snapshot_requests::SnapshotRequests;
 use crate::stats::ServerStats;
-use crate::words::turns::WordTurns;
+use crate::word_turns::WordTurns;
 
 /// Default trace mask of Java ZooKeeper. It has no effect here; the four-letter words `gtmk` and `stmk` show and change
 /// it.
@@ -126,7 +125,6 @@ pub(crate) struct Shared {
     pub(crate) trace_mask: AtomicI64,
     pub(crate) words: WordTurns,
     pub(crate) snapshot_requests: SnapshotRequests,
-    pub(crate) console: Console,
     /// Addresses of the plain and the secure client port; set once the sockets are bound.
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// The committed configuration, and this server's role in it.
@@ -238,7 +236,6 @@ impl Shared {
             trace_mask: AtomicI64::new(TRACE_MASK),
             words: WordTurns::new(),
             snapshot_requests: SnapshotRequests::default(),
-            console: Console::default(),
             client_addresses: OnceLock::new(),
             membership: RwLock::new(membership),
             new_client_port: NewClientPort::default(),

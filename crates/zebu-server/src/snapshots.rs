@@ -21,7 +21,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 use zebu_proto::Zxid;
 use zebu_proto::txn::TxnDigest;
-use zebu_store::{Sections, SnapshotDigest, SnapshotFile, StoreError};
+use zebu_store::{LogRolls, Sections, SnapshotDigest, SnapshotFile, StoreError};
 use zebu_tree::Tree;
 use zebu_tree::snapshot::Capture;
 
@@ -30,6 +30,7 @@ use crate::events::NodeEvent;
 use crate::exit::{ExitCode, Fatal};
 use crate::random::Random;
 use crate::shared::Shared;
+use crate::snapshot_requests::{Asker, Request};
 use crate::thread::guarded;
 
 /// Amount of node data that is encoded each time the applied state is locked, in bytes. This takes a few hundred
@@ -56,9 +57,7 @@ pub(crate) struct Snapshots {
     snap_count: u64,
     size_limit: Option<u64>,
     due_at: Due,
-    /// For each snapshot that has begun since the log last switched to a new file, the last transaction in the
-    /// snapshot.
-    rolls_after: Vec<Zxid>,
+    pub(crate) rolls: LogRolls,
     /// The last value passed to [`Snapshots::logged`].
     logged: Zxid,
 }
@@ -70,43 +69,6 @@ struct Taken {
     /// Receives the result if a client requested this snapshot. `None` if the server takes the snapshot because it is
     /// due.
     asker: Option<Asker>,
-}
-
-/// Receives the snapshot file, or the reason why there is no file.
-type Asker = oneshot::Sender<Result<SnapshotFile, String>>;
-
-/// A request for a snapshot.
-pub(crate) struct Request {
-    asker: Asker,
-    /// Signals that the snapshot has begun.
-    begun: oneshot::Sender<()>,
-}
-
-/// Requests for snapshots that the node thread has not handled yet.
-#[derive(Default)]
-pub(crate) struct SnapshotRequests {
-    waiting: Mutex<Vec<Request>>,
-    /// Whether `waiting` may contain requests. If not, the node thread does not lock `waiting`.
-    is_any: AtomicBool,
-}
-
-impl SnapshotRequests {
-    /// Returns whether requests may be waiting.
-    pub(crate) fn is_any(&self) -> bool {
-        self.is_any.load(Ordering::Acquire)
-    }
-
-    /// Removes and returns a request whose sender is still waiting for the snapshot.
-    pub(crate) fn take(&self) -> Option<Request> {
-        if !self.is_any() {
-            return None;
-        }
-        let mut waiting = self.waiting.lock();
-        waiting.retain(|request| !request.begun.is_closed());
-        let request = waiting.pop();
-        self.is_any.store(!waiting.is_empty(), Ordering::Release);
-        request
-    }
 }
 
 /// Time limit for a requested snapshot to begin. It cannot begin while the server receives the tree of a leader or lacks
@@ -121,9 +83,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFile, String> {
     let (asker, answer) = oneshot::channel();
     let (begun, has_begun) = oneshot::channel();
-    let requests = &shared.snapshot_requests;
-    requests.waiting.lock().push(Request { asker, begun });
-    requests.is_any.store(true, Ordering::Release);
+    shared.snapshot_requests.add(Request { asker, begun });
     // Wake the node thread, which may be idle.
     shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
     match tokio::time::timeout(REQUEST_TIMEOUT, has_begun).await {
@@ -242,7 +202,7 @@ impl Snapshots {
                 log_bytes: 0,
                 growth: None,
             },
-            rolls_after: Vec::new(),
+            rolls: LogRolls::default(),
             logged: Zxid::ZERO,
         };
         snapshots.draw(0, 0);
@@ -308,7 +268,7 @@ impl Snapshots {
         // The log may have become shorter.
         self.logged(Zxid::ZERO);
         self.work.is_abandoned.store(false, Ordering::Release);
-        self.rolls_after.clear();
+        self.rolls = LogRolls::default();
         self.draw(txns, log_bytes);
     }
 
@@ -343,7 +303,7 @@ impl Snapshots {
         };
         match captures.try_send(taken) {
             Ok(()) => {
-                self.rolls_after.push(last);
+                self.rolls.add_snapshot(last);
                 if let Some(begun) = begun {
                     let _ = begun.send(());
                 }
@@ -357,18 +317,6 @@ impl Snapshots {
                 false
             }
         }
-    }
-
-    /// Returns whether the log must switch to a new file before it writes its next transaction, `first`, because a
-    /// snapshot has begun. Returns `true` only once per snapshot.
-    ///
-    /// A server with a slow disk still has to log transactions that the snapshot already contains. They belong in the
-    /// old log file. If a new file began with one of them, the store would assume that the snapshot replaces the whole
-    /// file, and would not notice at the next start if the file were missing.
-    pub(crate) fn wants_roll(&mut self, first: Zxid) -> bool {
-        let begun = self.rolls_after.len();
-        self.rolls_after.retain(|last| *last >= first);
-        self.rolls_after.len() < begun
     }
 
     /// Waits until the snapshot thread has ended.
@@ -585,9 +533,12 @@ mod tests {
             assert!(snapshots.begin(replica.tree_mut(), 0, [0, 0], None));
             replica.tree().last_zxid()
         };
-        assert!(!snapshots.wants_roll(last), "the snapshot contains this transaction");
-        assert!(snapshots.wants_roll(last.next()));
-        assert!(!snapshots.wants_roll(last.next().next()), "only once");
+        assert!(
+            !snapshots.rolls.take_due(last),
+            "the snapshot contains this transaction"
+        );
+        assert!(snapshots.rolls.take_due(last.next()));
+        assert!(!snapshots.rolls.take_due(last.next().next()), "only once");
         snapshots.stop();
     }
 

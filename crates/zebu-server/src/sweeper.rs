@@ -5,21 +5,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use zebu_node::{Close, bucket_end};
 use zebu_proto::Millis;
 
 use self::replaced::Replaced;
 use crate::conn::Conn;
-use crate::leftovers;
+use crate::console::Console;
 use crate::shared::{ServerRole, Shared};
 use crate::thread::{PanicGuard, guarded};
+use crate::{heartbeat, leftovers};
 
 mod replaced;
-
-/// Interval between two checks.
-pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Why a connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,21 +34,21 @@ enum Fault {
 
 /// Periodically closes connections whose clients do not behave as they should, and starts the removal of watches that
 /// belong to closed connections.
-pub(crate) async fn run(shared: Arc<Shared>) {
+pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
     let _guard = PanicGuard::new(&shared);
     let mut end = shared.end();
     let mut watch_sweeper: Option<JoinHandle<()>> = None;
     let mut replaced = Replaced::new();
     loop {
         tokio::select! {
-            () = tokio::time::sleep(SWEEP_INTERVAL) => {}
+            () = tokio::time::sleep(heartbeat::INTERVAL) => {}
             _ = end.wait_for(Option::is_some) => return,
         }
         replaced.measure(&shared).await;
         let now = shared.clock.mono();
         shared.heartbeat.beat(now);
         shared.long_lists.forget_unused(now);
-        shared.console.record(&shared);
+        console.record(&shared);
         if watch_sweeper.as_ref().is_none_or(JoinHandle::is_finished) && shared.watches.0.lock().wants_sweep() {
             let own = shared.clone();
             watch_sweeper = guarded(&shared, "zebu-watches", move || leftovers::sweep_watches(&own)).ok();
@@ -123,7 +120,7 @@ struct Judge {
 
 impl Judge {
     fn fault(&self, conn: &Conn) -> Option<Fault> {
-        let (read, has_paused) = (conn.progress(), conn.has_paused());
+        let (read, has_paused) = (conn.progress(), conn.sample_pause());
         let Some(session) = conn.session_handle() else {
             let until = conn
                 .awaits_session_until()
@@ -230,7 +227,8 @@ mod tests {
         let conn = conn(1).await;
         establish(&conn);
         conn.is_choked.store(true, Ordering::Relaxed);
-        conn.outbox.flush();
+        conn.outbox
+            .flush(&Limits::new(&Default::default(), &Default::default()));
         assert_eq!(judge(INTERVAL_MS + 1).fault(&conn), None);
         assert_eq!(conn.session_handle().unwrap().touched(), Millis(INTERVAL_MS + 1));
     }

@@ -18,7 +18,7 @@ use crate::activity::{self, Activity};
 use crate::admission::Admission;
 use crate::client::Client;
 use crate::client_port::ClientPorts;
-use crate::console::Entrance;
+use crate::console::{Console, Entrance};
 use crate::greeting::{self, Greeters, Port};
 use crate::shared::Shared;
 use crate::sweeper;
@@ -31,7 +31,11 @@ const WORKERS_MAX: usize = 8;
 ///
 /// # Errors
 /// If a thread or a socket cannot be created.
-pub(crate) fn start(shared: &Arc<Shared>, ports: ClientPorts) -> std::io::Result<Vec<JoinHandle<()>>> {
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    console: &Arc<Console>,
+    ports: ClientPorts,
+) -> std::io::Result<Vec<JoinHandle<()>>> {
     let count = std::thread::available_parallelism()
         .map_or(1, std::num::NonZero::get)
         .min(WORKERS_MAX);
@@ -42,7 +46,7 @@ pub(crate) fn start(shared: &Arc<Shared>, ports: ClientPorts) -> std::io::Result
     // Count the connections to `secureClientPort` separately, so that clients on one port do not use up the limit of
     // the other port. Connections of the console count as connections to `clientPort`.
     let admission = Admission::default();
-    shared.console.set_entrance(Entrance {
+    console.set_entrance(Entrance {
         workers: workers.clone(),
         admission: admission.clone(),
     });
@@ -84,13 +88,13 @@ pub(crate) fn start(shared: &Arc<Shared>, ports: ClientPorts) -> std::io::Result
     let mut acceptors = Some(acceptors);
     for (number, receiver) in receivers.into_iter().enumerate() {
         let acceptors = acceptors.take();
-        let of_thread = shared.clone();
+        let (of_thread, console) = (shared.clone(), console.clone());
         threads.push(serving(shared, &format!("zebu-conn-{number}"), async move {
             if let Some(acceptors) = acceptors {
                 for (acceptor, listener) in acceptors {
                     tokio::task::spawn_local(acceptor.run(listener));
                 }
-                tokio::task::spawn_local(sweeper::run(of_thread.clone()));
+                tokio::task::spawn_local(sweeper::run(of_thread.clone(), console));
             }
             serve(of_thread, receiver).await;
         })?);

@@ -110,6 +110,6 @@ impl Process {
 
     /// Returns whether the process has finished all work that it accepted.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.member.is_finished() && self.member.node().outstanding() == 0 && !self.machine.has_unsent()
+        self.member.is_finished(true) && self.member.node().outstanding() == 0 && !self.machine.has_unsent()
     }
 }

@@ -136,7 +136,7 @@ impl Outputs<Socket> for Outbox {
 
     fn abandoned(&mut self, _: usize) {}
 
-    fn must_catch_up(&mut self, conn: &Socket) {
+    fn begin_catch_up(&mut self, conn: &Socket) {
         conn.hands_over(usize::from(!self.overtakes_earlier_writes));
     }
 

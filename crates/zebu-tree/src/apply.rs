@@ -354,8 +354,6 @@ impl Tree {
         stat: &StatPersisted,
         change: impl FnOnce(&mut StatPersisted),
     ) -> Slot {
-        let slot = self.nodes.vacancy(parent);
-        self.capture(slot);
         self.capture(parent);
         let prefix = digest::prefix(path, data.as_bytes());
         let content = Content {
@@ -366,7 +364,8 @@ impl Tree {
         };
         let parent_path = &path[..path.len() - name.len() - 1];
         let restat = restat(parent_path, change);
-        let change = self.nodes.insert(slot, parent, name, &content, restat);
+        let (slot, change) = self.nodes.insert(parent, name, &content, restat);
+        self.capture_as_vacant(slot);
         self.change_digest(parent_path, change);
         self.change_digest(path, digest::node(prefix, stat));
         self.foreign_paths += usize::from(is_foreign(path));

@@ -117,11 +117,6 @@ impl Nodes {
         self.slots.get(slot).is_some()
     }
 
-    /// Returns the slot that [`Nodes::insert`] will use for a child of `parent`.
-    pub(crate) fn vacancy(&self, parent: Slot) -> Slot {
-        self.slots.vacancy(parent)
-    }
-
     /// Returns the parent's slot. The root is its own parent.
     pub(crate) fn parent(&self, slot: Slot) -> Slot {
         self.slots.link(slot).parent
@@ -214,16 +209,16 @@ impl Nodes {
         })
     }
 
-    /// Adds a node as a child of `parent`. `slot` must come from [`Nodes::vacancy`]. `change` may modify the parent.
+    /// Adds a node as a child of `parent`. Returns the node's slot, and the result of `change`, which may modify the
+    /// parent.
     /// The root is its own parent, but not its own child.
     pub(crate) fn insert<R>(
         &mut self,
-        slot: Slot,
         parent: Slot,
         name: &str,
         content: &Content<'_>,
         change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R,
-    ) -> R {
+    ) -> (Slot, R) {
         let stored = self.store(content.data, content.prefix);
         let body = Body {
             name: name.as_bytes(),
@@ -241,17 +236,18 @@ impl Nodes {
             hash: self.hash(name.as_bytes()),
             body: self.heap.insert(&self.scratch),
         };
-        self.slots.insert(slot, link);
+        let slot = self.slots.insert(link);
         let children = self.children(parent);
         let children = if slot == ROOT {
             children
         } else {
             self.tables.insert(children, &mut self.slots, slot)
         };
-        self.update(parent, |body, value| {
+        let changed = self.update(parent, |body, value| {
             body.children = children;
             change(body, value)
-        })
+        });
+        (slot, changed)
     }
 
     /// Removes a node without children from its slot and from its parent. `change` may modify the parent.
@@ -478,26 +474,27 @@ impl Slots {
         }
     }
 
-    /// Stores the position of a new node in the free slot `at`.
+    /// Stores the position of a new node in a free slot, and returns the slot.
     ///
     /// # Panics
     /// If all slot numbers are in use, which happens at 2^32 nodes.
-    fn insert(&mut self, at: Slot, link: Link) {
+    fn insert(&mut self, link: Link) -> Slot {
+        let at = self.vacancy(link.parent);
         assert!(at != NONE, "more nodes than slot numbers");
         self.used += 1;
         self.changes.resize(self.changes.len().max(at as usize / CHUNK + 1), 0);
         self.changes[at as usize / CHUNK] += 1;
         if self.free.remove(&at) {
             self.chunks[at as usize / CHUNK][at as usize % CHUNK] = link;
-            return;
+            return at;
         }
-        assert!(at == self.end(), "a vacancy is free or at the end");
         if (at as usize).is_multiple_of(CHUNK) {
             self.chunks.push(Vec::with_capacity(CHUNK));
         }
         if let Some(chunk) = self.chunks.last_mut() {
             chunk.push(link);
         }
+        at
     }
 
     fn remove(&mut self, slot: Slot) {
@@ -527,42 +524,39 @@ mod tests {
         assert_eq!(size_of::<Link>(), 16);
     }
 
-    fn insert(nodes: &mut Nodes, slot: Slot, parent: Slot, name: &str) {
+    fn insert(nodes: &mut Nodes, parent: Slot, name: &str) -> Slot {
         let content = Content {
             data: ValueRef::Null,
             stat: &StatPersisted::default(),
             acl: 0,
             prefix: 1,
         };
-        nodes.insert(slot, parent, name, &content, |body, _| body.prefix = Some(1));
+        nodes.insert(parent, name, &content, |body, _| body.prefix = Some(1)).0
     }
 
     #[test]
     fn child_never_gets_a_lower_slot_than_its_parent() {
         let mut nodes = Nodes::new(0);
-        insert(&mut nodes, ROOT, ROOT, "");
+        insert(&mut nodes, ROOT, "");
         for at in 1..3000 {
-            assert_eq!(nodes.vacancy(ROOT), at);
-            insert(&mut nodes, at, ROOT, &format!("{at}"));
+            assert_eq!(insert(&mut nodes, ROOT, &format!("{at}")), at);
         }
         nodes.remove(5, |_, _| ());
         nodes.remove(2000, |_, _| ());
-        assert_eq!(nodes.vacancy(2500), 3000);
-        assert_eq!(nodes.vacancy(7), 2000);
-        insert(&mut nodes, 2000, 7, "x");
-        assert_eq!(nodes.vacancy(7), 3000);
-        assert_eq!(nodes.vacancy(ROOT), 5);
-        assert_eq!(nodes.len(), 2999);
+        assert_eq!(insert(&mut nodes, 2500, "w"), 3000);
+        assert_eq!(insert(&mut nodes, 7, "x"), 2000);
+        assert_eq!(insert(&mut nodes, 7, "y"), 3001);
+        assert_eq!(insert(&mut nodes, ROOT, "z"), 5);
+        assert_eq!(nodes.len(), 3002);
     }
 
     #[test]
     fn few_children_are_listed_in_the_order_of_creation() {
         let mut nodes = Nodes::new(7);
-        insert(&mut nodes, ROOT, ROOT, "");
+        insert(&mut nodes, ROOT, "");
         let names = ["snafu", "bar", "foo", "x", "a"];
         for name in names {
-            let slot = nodes.vacancy(ROOT);
-            insert(&mut nodes, slot, ROOT, name);
+            insert(&mut nodes, ROOT, name);
         }
         let listed = |nodes: &Nodes| -> Vec<String> {
             let slots = nodes.child_slots(ROOT);
@@ -577,7 +571,7 @@ mod tests {
     #[test]
     fn children_are_found_and_listed_after_many_changes() {
         let mut nodes = Nodes::new(7);
-        insert(&mut nodes, ROOT, ROOT, "");
+        insert(&mut nodes, ROOT, "");
         let mut there: BTreeMap<String, Slot> = BTreeMap::new();
         let check = |nodes: &Nodes, there: &BTreeMap<String, Slot>| {
             let mut listed: Vec<Slot> = nodes.child_slots(ROOT).collect();
@@ -599,8 +593,7 @@ mod tests {
         for (count, end) in [(9, 0), (20, 3), (9, 2), (700, 100), (1500, 0)] {
             while there.len() < count {
                 let name = format!("{}-{}", count, there.len());
-                let slot = nodes.vacancy(ROOT);
-                insert(&mut nodes, slot, ROOT, &name);
+                let slot = insert(&mut nodes, ROOT, &name);
                 there.insert(name, slot);
                 if there.len() % 61 < 4 {
                     check(&nodes, &there);
@@ -621,8 +614,8 @@ mod tests {
     #[test]
     fn short_and_long_data_read_back_as_set() {
         let mut nodes = Nodes::new(0);
-        insert(&mut nodes, ROOT, ROOT, "");
-        insert(&mut nodes, 1, ROOT, "a");
+        insert(&mut nodes, ROOT, "");
+        assert_eq!(insert(&mut nodes, ROOT, "a"), 1);
         let values =
             [0, 1, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 1, 100_000].map(|len| Value::from(&alloc::vec![3; len][..]));
         for (at, value) in (1..).zip(values.iter().chain(values.iter().rev()).chain([&Value::NULL])) {

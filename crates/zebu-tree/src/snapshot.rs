@@ -148,14 +148,20 @@ impl Tree {
     /// Saves the node in `slot` for the active captures that have not read it yet. Must be called before a slot is
     /// changed.
     pub(crate) fn capture(&mut self, slot: Slot) {
-        if self.captures.active.is_empty() {
-            return;
-        }
+        self.save(slot, |tree| tree.nodes.contains(slot).then(|| tree.image(slot)));
+    }
+
+    /// Hides the new node in `slot` from the active captures.
+    pub(crate) fn capture_as_vacant(&mut self, slot: Slot) {
+        self.save(slot, |_| None);
+    }
+
+    fn save(&mut self, slot: Slot, image: impl Fn(&Self) -> Option<Image>) {
         for at in 0..self.captures.active.len() {
             let active = &self.captures.active[at];
             let is_unread = slot < active.end && slot >= active.progress.next.load(Ordering::Relaxed);
             if is_unread && !active.saved.contains_key(&slot) {
-                let image = self.nodes.contains(slot).then(|| self.image(slot));
+                let image = image(self);
                 self.captures.active[at].saved.insert(slot, image);
             }
         }

@@ -98,7 +98,7 @@ impl Tree {
             acl: crate::acl_table::OPEN,
             prefix,
         };
-        self.nodes.insert(ROOT, ROOT, "", &content, |_, _| ());
+        self.nodes.insert(ROOT, "", &content, |_, _| ());
         self.data_bytes += data.len() as u64;
         self.change_digest("", digest::node(prefix, stat));
     }

@@ -78,7 +78,7 @@ impl Tree {
             }
             return Verdict::Equal;
         }
-        if self.foreign_paths > 0 && self.is_foreign(zxid.epoch(), expected) {
+        if self.foreign_paths > 0 && self.detect_foreign_charset(zxid.epoch(), expected) {
             return Verdict::Incomparable;
         }
         Verdict::Different(Divergence {
@@ -88,9 +88,9 @@ impl Tree {
         })
     }
 
-    /// Returns whether the digests in an epoch were computed with a character set other than UTF-8. This requires a
+    /// Detects whether the digests in an epoch were computed with a character set other than UTF-8. This requires a
     /// pass over the whole tree, so it is checked only at the first difference in an epoch, and the result is cached.
-    fn is_foreign(&mut self, epoch: Epoch, expected: u64) -> bool {
+    fn detect_foreign_charset(&mut self, epoch: Epoch, expected: u64) -> bool {
         if let Some(charset) = self.charset.filter(|charset| charset.epoch == epoch) {
             return charset.is_foreign;
         }

@@ -6,7 +6,6 @@
 mod configuration;
 mod electing;
 
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -92,9 +91,6 @@ pub struct Peer {
     role: Role,
     /// Server that the last leader named as its successor when it changed the configuration.
     named: Option<Sid>,
-    /// Voters that have supported another server since this one was elected. Unused once this server's epoch is
-    /// established.
-    elsewhere: BTreeSet<Sid>,
     is_untrusted: bool,
     reads_log: bool,
     sync_limits: SyncLimits,
@@ -165,7 +161,6 @@ impl Peer {
             own,
             role: Role::Settling(Some(recent)),
             named: None,
-            elsewhere: BTreeSet::new(),
             reads_log: false,
             sync_limits: SyncLimits::default(),
             epoch_wait_ms_max: None,

@@ -219,7 +219,7 @@ impl Faults {
         let count = self.count();
         let first = self.draw(count);
         let mut turn = (0..count).map(|step| (first + step) % count);
-        turn.find(|index| self.ensemble.member(*index).is_running().unwrap_or(false))
+        turn.find(|index| self.ensemble.member(*index).poll_running().unwrap_or(false))
             .unwrap_or(first)
     }
 
@@ -322,7 +322,7 @@ impl Faults {
 
     /// Stops a server with SIGTERM, and kills it if it does not stop in time.
     fn stop(&mut self, target: usize) -> Result<()> {
-        if !self.ensemble.member(target).is_running()? {
+        if !self.ensemble.member(target).poll_running()? {
             return Ok(());
         }
         let name = self.ensemble.members()[target].name();

@@ -35,14 +35,7 @@ const EDGES: [(&str, &[&str]); 18] = [
     ),
     (
         "zebu-cli",
-        &[
-            "zebu-proto",
-            "zebu-tree",
-            "zebu-store",
-            "zebu-tls",
-            "zebu-sasl",
-            "zebu-server",
-        ],
+        &["zebu-proto", "zebu-store", "zebu-tls", "zebu-sasl", "zebu-server"],
     ),
     (
         "zebu-sim",
@@ -56,7 +49,7 @@ const EDGES: [(&str, &[&str]); 18] = [
             "zebu-recovery",
         ],
     ),
-    ("zebu-bench", &["zebu-proto"]),
+    ("zebu-bench", &[]),
     ("zebu-fuzz", &["zebu-fuzz-targets"]),
     (
         "zebu-fuzz-targets",

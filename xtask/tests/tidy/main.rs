@@ -3,6 +3,7 @@
 //! - [`crates`]: allowed dependencies between crates, lint settings, and the map in `ARCHITECTURE.md`;
 //! - [`purity`]: the pure crates do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
+//! - [`imports`]: the modules of the server do not import each other in a circle;
 //! - [`text`]: text that must not appear in any file of the project.
 //!
 //! A check returns a list of findings, each of which names the file at fault. The check passes if the list is empty.
@@ -10,6 +11,7 @@
 #![allow(clippy::unwrap_used, reason = "a check that cannot read the workspace has failed")]
 
 mod crates;
+mod imports;
 mod modules;
 mod purity;
 mod text;

@@ -267,12 +267,12 @@ impl<C: Connection> Node<C> {
         self.commit_all(host, true)
     }
 
-    /// Applies all committed transactions and sends the replies. `writes_log` is `false` if some of the transactions in
-    /// the tree are never written to the log.
+    /// Applies all committed transactions and sends the replies. `may_snapshot` is passed on to the host: see
+    /// [`Progress::may_snapshot`].
     ///
     /// # Errors
     /// If the server cannot continue from its new state.
-    pub fn commit_all<H: Host<Conn = C>>(&mut self, host: &mut H, writes_log: bool) -> Result<(), Stopped> {
+    pub fn commit_all<H: Host<Conn = C>>(&mut self, host: &mut H, may_snapshot: bool) -> Result<(), Stopped> {
         while self.can_commit() {
             let before = self.applied();
             host.change(|replica, watches, outputs| {
@@ -283,7 +283,7 @@ impl<C: Connection> Node<C> {
                 before,
                 applied,
                 count: self.applied_count(),
-                has_whole_log: writes_log && self.is_from_disk(),
+                may_snapshot,
                 divergences: self.divergences(),
             })?;
             host.send_replies();

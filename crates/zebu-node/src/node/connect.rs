@@ -110,8 +110,8 @@ impl<C: Connection> Common<C> {
         let session = handle.id();
         self.clients.close(session, outputs);
         let key = self.admit(conn, session);
-        if self.must_catch_up(conn, key, session, learning) {
-            outputs.must_catch_up(conn);
+        if self.queue_catch_up(conn, key, session, learning) {
+            outputs.begin_catch_up(conn);
         }
         outputs.established(conn, handle, &response(handle, read_only));
     }
@@ -122,7 +122,7 @@ impl<C: Connection> Common<C> {
     /// A client that loses its connection does not know whether its last write took effect, and looks for the result as
     /// soon as it has reconnected. For example, if it looked for its lock node a moment before the node was created, it
     /// would create a second one, and nobody would ever delete the first.
-    fn must_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
+    fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
         let due = match learning.filter(|learning| learning.has_left_behind(session)) {
             // The writes may not have reached the leader yet. So send a sync, which the leader answers only after these
             // writes.

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 
 use zebu_proto::client::Request;
 use zebu_proto::quorum::QuorumConfig;
-use zebu_proto::{SessionId, Xid};
+use zebu_proto::{SessionId, Xid, Zxid};
 use zebu_tree::Pending;
 
 use super::connect::refuse;
@@ -198,8 +198,8 @@ impl Deciding {
 }
 
 impl<C: Connection> Node<C> {
-    /// Expires sessions and removes containers. Only leaders and standalone servers do this. Call
-    /// [`Node::expire_local`] just as often.
+    /// Expires sessions and removes containers. Only leaders and standalone servers do this. Drivers call
+    /// [`Node::expire`], which includes local sessions.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
     ///
@@ -226,7 +226,7 @@ impl<C: Connection> Node<C> {
     /// the learner serves it from now on.
     ///
     /// Send the answer only after the results of all transactions that the session has in flight
-    /// ([`Node::has_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the reply to
+    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the reply to
     /// the client's next one.
     ///
     /// Source: `LearnerHandler`, `LeaderZooKeeperServer.checkIfValidGlobalSession`.
@@ -251,9 +251,10 @@ impl<C: Connection> Node<C> {
         is_valid
     }
 
-    /// Returns whether a session has a transaction that is prepared but not yet applied.
-    pub fn has_in_flight(&mut self, session: SessionId) -> bool {
-        self.common.history.last_in_flight(session).is_some()
+    /// Returns the last transaction of a session that is prepared but not yet applied. First updates the index of such
+    /// transactions.
+    pub fn look_up_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
+        self.common.history.last_in_flight(session)
     }
 
     /// Records a learner's report that a session's client was active.

@@ -17,7 +17,7 @@ use super::clients::{Client, Clients};
 use super::connect::refuse;
 use super::forwarded::safe_for_any_leader;
 use super::requests::{Create2Elements, PendingKind, Requester, SessionRequest};
-use super::{LearnerKey, Node, Now, Owner, PendingConnect};
+use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::SessionTracker;
 
@@ -349,9 +349,11 @@ impl<C: Connection> Node<C> {
     /// Returns whether a write that an observer forwards through this server may take effect. The leader sees this
     /// server and its observers as a single learner. So the leader cannot detect a late request from a client that has
     /// moved from one of these servers to another.
-    pub fn may_write(&mut self, observer: LearnerKey, session: SessionId) -> bool {
-        let learning = self.duty.learning();
-        let owner = learning.and_then(|learning| learning.owners.get(&session));
+    pub fn may_write(&self, observer: LearnerKey, session: SessionId) -> bool {
+        let Duty::Learning(learning) = &self.duty else {
+            return true;
+        };
+        let owner = learning.owners.get(&session);
         owner.is_none_or(|owner| *owner == Owner::Learner(observer))
     }
 

@@ -151,10 +151,10 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Expires local sessions. Call this function as often as [`Node::tick`], in every role.
+    /// Expires local sessions, in every role.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
-    pub fn expire_local(&mut self, now: Now, outputs: &mut impl Outputs<C>) -> Vec<Expired> {
+    pub(crate) fn expire_local(&mut self, now: Now, outputs: &mut impl Outputs<C>) -> Vec<Expired> {
         if let Some(leading) = self.duty.leading() {
             leading.recently_ended.forget(now.mono);
         }

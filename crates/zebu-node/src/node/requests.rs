@@ -53,6 +53,14 @@ impl ClientRequests {
     }
 }
 
+/// Returns whether the node must handle a request even if its connection has no other request in flight. This is the
+/// case for every write, and in an ensemble also for every sync.
+#[inline]
+#[must_use]
+pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
+    OpCode::is_client_write(op) || op == OpCode::Sync.code() && is_in_ensemble
+}
+
 /// Requests from a closed connection that the node will never answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Abandoned {
@@ -218,8 +226,7 @@ impl<C: Connection> Node<C> {
         request: &SessionRequest<'_>,
         now: Now,
     ) -> PendingKind {
-        let op = OpCode::from_i32(request.op).filter(|op| op.is_client_request());
-        let op = op.filter(|op| op.is_write() || *op == OpCode::Sync && !self.duty.is_alone());
+        let op = OpCode::from_i32(request.op).filter(|_| needs_node(request.op, !self.duty.is_alone()));
         let Some(op) = op else {
             return PendingKind::Read {
                 ids: ids.clone(),

@@ -107,7 +107,7 @@ impl Outputs<FakeConn> for Recorder {
         self.abandoned += 1;
     }
 
-    fn must_catch_up(&mut self, conn: &FakeConn) {
+    fn begin_catch_up(&mut self, conn: &FakeConn) {
         assert_eq!(
             conn.session.get(),
             SessionId::NONE,

@@ -397,7 +397,7 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     }
     let new = members.conn(1);
     members.learners[1].connect(&new, &resume_request(old.session()));
-    assert!(members.leader.node.has_in_flight(old.session()));
+    assert!(members.leader.node.look_up_in_flight(old.session()).is_some());
     members.forward(1);
     assert_eq!(members.learners[1].got(&new), [Got::Connected]);
     members.learners[1].send(&new, &[create(1, "/old", CreateMode::Persistent)]);

@@ -105,7 +105,7 @@ impl Acceptor {
             return Err(KerberosError::TicketNotValid(client));
         }
         let mut replays = self.replays.lock().unwrap_or_else(PoisonError::into_inner);
-        if !replays.is_new(request.authenticator.bytes.as_bytes(), now, self.clock_skew) {
+        if !replays.remember(request.authenticator.bytes.as_bytes(), now, self.clock_skew) {
             return Err(KerberosError::Replay(client));
         }
         drop(replays);
@@ -196,9 +196,9 @@ struct Replays {
 }
 
 impl Replays {
-    /// Returns whether this encrypted authenticator is received for the first time, and remembers it. Identifies
+    /// Remembers an encrypted authenticator, and returns whether it is received for the first time. Identifies
     /// authenticators by the last 12 bytes of their checksum, because no checksum is shorter.
-    fn is_new(&mut self, authenticator: &[u8], now: SystemTime, clock_skew: Duration) -> bool {
+    fn remember(&mut self, authenticator: &[u8], now: SystemTime, clock_skew: Duration) -> bool {
         let Some(tag) = authenticator.last_chunk() else {
             return false;
         };

@@ -10,8 +10,8 @@ use zebu_tls::TlsSettings;
 use zebu_tree::{Settings, access};
 
 use crate::greeting::ids_of_certificate;
+use crate::java_text::Host;
 use crate::shared::Shared;
-use crate::words::Host;
 
 /// Header field to which each proxy adds the address from which it has received the request.
 const FORWARDED_FOR: header::HeaderName = header::HeaderName::from_static("x-forwarded-for");

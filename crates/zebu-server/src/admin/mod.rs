@@ -22,9 +22,10 @@ use zebu_tls::{ClientAuth, TlsContext, TlsSettings, Use};
 use self::commands::RateLimit;
 use self::foreign::{has_foreign_host, is_foreign};
 use crate::admission::{Descriptors, User};
-use crate::client_port::bind;
 use crate::config::{self, Config, Listen, is_secret, without_password};
 use crate::console;
+use crate::console::Console;
+use crate::listeners::bind;
 use crate::shared::Shared;
 use crate::stats::Counter;
 
@@ -62,6 +63,7 @@ struct Admin {
     plain: Arc<Counter>,
     /// The server, after its data has been loaded.
     server: OnceLock<Arc<Shared>>,
+    console: OnceLock<Arc<Console>>,
 }
 
 impl AdminPort {
@@ -105,6 +107,7 @@ impl AdminPort {
             restoring: Arc::new(Semaphore::new(1)),
             plain: Arc::default(),
             server: OnceLock::new(),
+            console: OnceLock::new(),
         });
         let limits = Limits {
             request_time: Duration::from_millis(admin.idle_timeout_ms.into()),
@@ -118,9 +121,10 @@ impl AdminPort {
     }
 
     /// Gives the admin port access to the server. Called when the server's data has been loaded.
-    pub(crate) fn serve(&self, shared: &Arc<Shared>) {
+    pub(crate) fn serve(&self, shared: &Arc<Shared>, console: &Arc<Console>) {
         let _ = shared.stats.admin.plain.set(self.service.plain.clone());
         shared.certificates.lock().extend(self.tls.clone());
+        let _ = self.service.console.set(console.clone());
         let _ = self.service.server.set(shared.clone());
     }
 }
@@ -275,8 +279,8 @@ impl Admin {
                 "The console is used under its own address only.\n",
             );
         }
-        match self.server.get() {
-            Some(server) => console::answer(server, request).await,
+        match self.server.get().zip(self.console.get()) {
+            Some((server, console)) => console::answer(server, console, request).await,
             None => Response::text(
                 StatusCode::SERVICE_UNAVAILABLE,
                 PLAIN,
@@ -346,7 +350,7 @@ mod tests {
         let _ = client.read_to_end(&mut Vec::new());
         let cause = "admin port: the bytes received are not TLS";
         let faults = &server.shared.client_faults;
-        assert!(!faults.is_news([127, 0, 0, 1].into(), cause, Instant::now()));
+        assert!(!faults.remember([127, 0, 0, 1].into(), cause, Instant::now()));
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //!
 //! Source: `org.apache.zookeeper.audit`.
 
+use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -17,9 +18,6 @@ use self::queue::{LineQueue, LineSender};
 use self::recorder::Recorder;
 use crate::clock;
 use crate::config::Audit;
-use crate::shared::Shared;
-use crate::start_error::StartError;
-use crate::thread::guarded;
 
 mod file;
 mod journal;
@@ -37,26 +35,27 @@ pub(crate) struct AuditThreads {
 }
 
 impl AuditThreads {
-    /// Starts the threads, unless the audit log is turned off.
+    /// Starts the threads by calling `spawn` with the name and the work of each.
     ///
     /// # Errors
     /// If a thread cannot be started.
-    pub(crate) fn start(shared: &Arc<Shared>) -> Result<Option<Self>, StartError> {
-        let Some(log) = shared.audit.clone() else {
-            return Ok(None);
-        };
-        let output = Output::open(&shared.config.audit);
+    pub(crate) fn start(
+        log: Arc<AuditLog>,
+        config: &Audit,
+        spawn: impl Fn(&str, Box<dyn FnOnce() + Send>) -> io::Result<JoinHandle<()>>,
+    ) -> io::Result<Self> {
+        let output = Output::open(config);
         let lines = Arc::new(LineQueue::default());
         let sender = LineSender(lines.clone());
         let mut all = Self {
             log: log.clone(),
             threads: Vec::new(),
         };
-        let recording = guarded(shared, "zebu-audit", move || record(&Receiver(log), &sender))?;
+        let recording = spawn("zebu-audit", Box::new(move || record(&Receiver(log), &sender)))?;
         all.threads.push(recording);
-        let writing = guarded(shared, "zebu-audit-file", move || write(&lines, output))?;
+        let writing = spawn("zebu-audit-file", Box::new(move || write(&lines, output)))?;
         all.threads.push(writing);
-        Ok(Some(all))
+        Ok(all)
     }
 }
 
@@ -64,7 +63,7 @@ impl Drop for AuditThreads {
     fn drop(&mut self) {
         self.log.end();
         for thread in self.threads.drain(..) {
-            // Ignore a panic in the thread, because `guarded` has already reported it.
+            // Ignore a panic in the thread, because it has already stopped the server.
             let _ = thread.join();
         }
     }

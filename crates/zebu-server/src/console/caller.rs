@@ -9,9 +9,9 @@ use zebu_proto::{ErrorCode, Id, Perms, Secret};
 use zebu_tls::ClientAuth;
 use zebu_tree::{NodeView, access};
 
-use super::{Answer, Refusal};
+use super::{Answer, Console, Refusal};
+use crate::java_text::Host;
 use crate::shared::Shared;
-use crate::words::Host;
 
 /// Header fields that show that a request came through a proxy. If the server ignored them, anybody who can reach a
 /// proxy on this machine would be treated like a user of this machine.
@@ -32,7 +32,7 @@ pub(super) struct Caller {
 
 impl Caller {
     /// Checks the credentials in the header field `Authorization`, if the request has one: `digest USER:PASSWORD`.
-    pub(super) fn of(shared: &Shared, request: &Request) -> Result<Self, Refusal> {
+    pub(super) fn of(shared: &Shared, console: &Console, request: &Request) -> Result<Self, Refusal> {
         let address = Host(request.peer.ip()).to_string();
         let is_forwarded = PROXY_FIELDS.iter().any(|field| request.headers.contains_key(*field));
         let mut ids = match is_forwarded {
@@ -55,7 +55,7 @@ impl Caller {
         let enforced = shared.config.auth.enforced_schemes.as_ref();
         let is_locked_out = enforced.is_some_and(|schemes| !ids.iter().any(|id| schemes.contains(&id.scheme)));
         let is_here = request.peer.ip().is_loopback() && !is_forwarded;
-        let has_no_port = match shared.console.client_ports_of(is_here) {
+        let has_no_port = match console.client_ports_of(is_here) {
             [true, _] => false,
             [false, true] => {
                 shared.config.client_tls.settings.client_auth == ClientAuth::Need && request.certificates.is_empty()

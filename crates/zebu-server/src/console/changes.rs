@@ -14,7 +14,7 @@ use zebu_tree::access;
 
 use super::caller::Caller;
 use super::own_client::{OwnClient, encode_auth};
-use super::{Answer, Refusal, nodes};
+use super::{Answer, Console, Refusal, nodes};
 use crate::shared::Shared;
 
 /// Time limit for a change, including the time that an ensemble needs to open a session.
@@ -26,7 +26,7 @@ const CONTAINER: i32 = 4;
 
 /// Answers `POST`, `PUT` and `DELETE` requests for `node`. The body of the request is the new data of the node.
 /// Parameters: `path`; `version` for `PUT` and `DELETE`; `kind` and `access` for `POST`.
-pub(super) async fn change(shared: &Arc<Shared>, caller: &Caller, mut request: Request) -> Answer {
+pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Caller, mut request: Request) -> Answer {
     let Some(login) = &caller.login else {
         return Err(Refusal::new(
             StatusCode::UNAUTHORIZED,
@@ -40,7 +40,7 @@ pub(super) async fn change(shared: &Arc<Shared>, caller: &Caller, mut request: R
     let data = request.body.read(shared.frame_bytes_max).await;
     let data = data.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, "BadArguments", format!("{error}.")))?;
     let perform = async {
-        let mut client = OwnClient::connect(shared, caller.peer).await?;
+        let mut client = OwnClient::connect(shared, console, caller.peer).await?;
         let auth = login.reveal().as_bytes();
         client
             .call(OpCode::Auth, |out| encode_auth(access::DIGEST, auth, out))

@@ -27,9 +27,9 @@ const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 20;
 
 /// Answers `clients` with the oldest connections. The parameter `count` limits their number.
-pub(super) async fn clients(shared: &Arc<Shared>, request: &Request) -> Answer {
+pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &Request) -> Answer {
     let count = nodes::number(request, "count", 100)?.min(CLIENTS_MAX);
-    aside(shared, move |shared| {
+    aside(shared, console, move |shared| {
         let (connections, oldest): (usize, Vec<Arc<Conn>>) = {
             let conns = shared.conns.lock();
             (conns.len(), conns.values().take(count).cloned().collect())
@@ -65,10 +65,10 @@ pub(super) struct Watched {
 
 /// Answers `watches` with the number of watches, and the paths with the most watches. Omits paths that the caller could
 /// not discover by listing the children of nodes.
-pub(super) fn watches(shared: &Arc<Shared>, caller: &Caller) -> Answer {
+pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
     let totals = shared.watches.0.lock().totals();
     let select: fn(&Console) -> &Kept<Vec<Watched>> = |console| &console.watched;
-    let found = kept::latest(shared, select, count_watches);
+    let found = kept::latest(shared, console, select, count_watches);
     let most: Option<Vec<Value>> = match found {
         None => None,
         Some(found) => {

@@ -43,20 +43,21 @@ impl<T> Default for Kept<T> {
 /// new one. `work` returns `None` if it could not be completed.
 pub(super) fn latest<T: Send + Sync + 'static>(
     shared: &Arc<Shared>,
+    console: &Arc<Console>,
     select: fn(&Console) -> &Kept<T>,
     work: fn(&Shared) -> Option<T>,
 ) -> Option<Arc<T>> {
-    let mut state = select(&shared.console).0.lock();
+    let mut state = select(console).0.lock();
     let begin = shared.clock.mono();
     if begin.since(state.due) > SHOWN_MS {
         state.latest = None;
     }
     if !state.is_worked_on && begin >= state.due {
-        let shared = shared.clone();
+        let (shared, console) = (shared.clone(), console.clone());
         tokio::task::spawn_blocking(move || {
             let result = work(&shared);
             let end = shared.clock.mono();
-            let mut state = select(&shared.console).0.lock();
+            let mut state = select(&console).0.lock();
             state.latest = result.map(Arc::new).or_else(|| state.latest.take());
             state.due = end.plus(KEPT_MS.max(PAUSES * end.since(begin)));
             state.is_worked_on = false;

@@ -28,9 +28,9 @@ pub(super) struct Large {
 }
 
 /// Returns the largest subtrees that the caller may read, and could discover by listing the children of nodes.
-pub(super) fn largest(shared: &Arc<Shared>, caller: &Caller) -> Answer {
+pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
     let select: fn(&Console) -> &Kept<Vec<Large>> = |console| &console.largest;
-    let Some(found) = kept::latest(shared, select, measure) else {
+    let Some(found) = kept::latest(shared, console, select, measure) else {
         return Ok(json!({ "subtrees": null }));
     };
     let replica = nodes::serving(shared, caller)?;

@@ -18,8 +18,9 @@ use tokio::time::timeout;
 use zebu_proto::quorum::{HostPort, Member};
 use zebu_proto::{Millis, Sid, Zxid};
 
+use super::Console;
+use crate::java_text;
 use crate::shared::Shared;
-use crate::words;
 
 /// Minimum time between two queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;
@@ -69,7 +70,7 @@ impl Members {
 
 /// Returns the ensemble members to show in the console. Queries the other members again if their last answers are out
 /// of date.
-pub(super) fn members(shared: &Arc<Shared>, leader: Option<Sid>, zxid: Zxid) -> Vec<Value> {
+pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Option<Sid>, zxid: Zxid) -> Vec<Value> {
     let config = shared.membership.read().config.clone();
     let own_port = shared
         .client_addresses
@@ -86,7 +87,7 @@ pub(super) fn members(shared: &Arc<Shared>, leader: Option<Sid>, zxid: Zxid) -> 
             "role": shared.role().name(),
             "zxid": zxid.to_string(),
             "connections": shared.conns.lock().len(),
-            "version": product(&words::version()),
+            "version": product(&java_text::version()),
         })
     };
     if config.members.is_empty() {
@@ -98,8 +99,8 @@ pub(super) fn members(shared: &Arc<Shared>, leader: Option<Sid>, zxid: Zxid) -> 
         .iter()
         .map(|(sid, member)| (*sid, client_place(member, own_port)))
         .collect();
-    ask_again(shared, &places);
-    let state = shared.console.members.0.lock();
+    ask_again(shared, console, &places);
+    let state = console.members.0.lock();
     let describe = |(sid, place): (&Sid, &Option<HostPort>)| {
         let address = place.as_ref().map(ToString::to_string);
         if Some(*sid) == own {
@@ -153,9 +154,9 @@ fn client_place(member: &Member, own_port: Option<u16>) -> Option<HostPort> {
 }
 
 /// Queries the other members in the background, unless the last queries were sent less than [`INTERVAL_MS`] ago.
-fn ask_again(shared: &Arc<Shared>, places: &BTreeMap<Sid, Option<HostPort>>) {
+fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid, Option<HostPort>>) {
     let now = shared.clock.mono();
-    let mut state = shared.console.members.0.lock();
+    let mut state = console.members.0.lock();
     if state.is_asking || state.asked.is_some_and(|asked| now.since(asked) < INTERVAL_MS) {
         return;
     }
@@ -171,14 +172,14 @@ fn ask_again(shared: &Arc<Shared>, places: &BTreeMap<Sid, Option<HostPort>>) {
         let (sid, shared) = (*sid, shared.clone());
         asking.spawn(async move { (sid, ask(&shared, place).await) });
     }
-    let shared = shared.clone();
+    let console = console.clone();
     tokio::spawn(async move {
         while let Some(answered) = asking.join_next().await {
             if let Ok((sid, known)) = answered {
-                shared.console.members.0.lock().known.insert(sid, known);
+                console.members.0.lock().known.insert(sid, known);
             }
         }
-        shared.console.members.0.lock().is_asking = false;
+        console.members.0.lock().is_asking = false;
     });
 }
 

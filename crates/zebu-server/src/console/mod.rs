@@ -111,10 +111,10 @@ pub(crate) fn is_path(path: &str) -> bool {
 }
 
 /// Answers a request for a path of the console.
-pub(crate) async fn answer(shared: &Arc<Shared>, request: Request) -> Response {
+pub(crate) async fn answer(shared: &Arc<Shared>, console: &Arc<Console>, request: Request) -> Response {
     let path = request.path.strip_prefix("/console").unwrap_or_default().to_owned();
     if let Some(document) = path.strip_prefix("/data/") {
-        let answer = read_or_change(shared, document, request).await;
+        let answer = read_or_change(shared, console, document, request).await;
         return match answer {
             Ok(document) => json_response(StatusCode::OK, &document),
             Err(refusal) => json_response(refusal.status, &json!({ "code": refusal.code, "error": refusal.text })),
@@ -131,23 +131,23 @@ pub(crate) async fn answer(shared: &Arc<Shared>, request: Request) -> Response {
     }
 }
 
-async fn read_or_change(shared: &Arc<Shared>, document: &str, request: Request) -> Answer {
-    let caller = Caller::of(shared, &request)?;
+async fn read_or_change(shared: &Arc<Shared>, console: &Arc<Console>, document: &str, request: Request) -> Answer {
+    let caller = Caller::of(shared, console, &request)?;
     if request.method != Method::GET && request.method != Method::HEAD {
         return match document {
-            "node" => changes::change(shared, &caller, request).await,
+            "node" => changes::change(shared, console, &caller, request).await,
             _ => Err(Refusal::method()),
         };
     }
     match document {
-        "status" => Ok(status::status(shared)),
-        "history" => Ok(shared.console.history.read(shared)),
+        "status" => Ok(status::status(shared, console)),
+        "history" => Ok(console.history.read(shared)),
         "user" => caller.describe(),
         "node" => nodes::node(shared, &caller, &request),
-        "children" => nodes::children(shared, caller, &request).await,
-        "largest" => largest::largest(shared, &caller),
-        "clients" => clients::clients(shared, &request).await,
-        "watches" => clients::watches(shared, &caller),
+        "children" => nodes::children(shared, console, caller, &request).await,
+        "largest" => largest::largest(shared, console, &caller),
+        "clients" => clients::clients(shared, console, &request).await,
+        "watches" => clients::watches(shared, console, &caller),
         _ => Err(Refusal::new(
             StatusCode::NOT_FOUND,
             "",
@@ -162,9 +162,13 @@ fn json_response(status: StatusCode, document: &Value) -> Response {
 }
 
 /// Creates a JSON document on another thread, so that other requests do not have to wait.
-async fn aside(shared: &Arc<Shared>, gather: impl FnOnce(&Shared) -> Answer + Send + 'static) -> Answer {
+async fn aside(
+    shared: &Arc<Shared>,
+    console: &Console,
+    gather: impl FnOnce(&Shared) -> Answer + Send + 'static,
+) -> Answer {
     // Waiting for a permit cannot fail, because the semaphore is never closed.
-    let turn = shared.console.turns.clone().acquire_owned().await;
+    let turn = console.turns.clone().acquire_owned().await;
     let shared = shared.clone();
     let gathering = tokio::task::spawn_blocking(move || {
         let _turn = turn;

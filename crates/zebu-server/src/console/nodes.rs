@@ -13,7 +13,7 @@ use zebu_proto::{ErrorCode, Owner, Perms, path};
 use zebu_tree::{LONG_LIST, NodeView, Tree, access};
 
 use super::caller::Caller;
-use super::{Answer, Refusal, aside};
+use super::{Answer, Console, Refusal, aside};
 use crate::shared::Shared;
 
 /// Maximum number of children in one answer.
@@ -115,14 +115,14 @@ fn permissions(perms: Perms) -> Vec<&'static str> {
 /// Answers `children` with some of a node's children, sorted by name. Parameters are `path`, `count`, and the first
 /// child to return: either its number (`from`) or its name (`at`). If no child has this name, the response begins with
 /// the next name in the order.
-pub(super) async fn children(shared: &Arc<Shared>, caller: Caller, request: &Request) -> Answer {
+pub(super) async fn children(shared: &Arc<Shared>, console: &Console, caller: Caller, request: &Request) -> Answer {
     let path = path_of(request)?.to_owned();
     let count = number(request, "count", CHILDREN_MAX)?.min(CHILDREN_MAX);
     let begin = match request.parameter("at") {
         Some(name) => Begin::At(name.to_owned()),
         None => Begin::From(number(request, "from", 0)?),
     };
-    aside(shared, move |shared| {
+    aside(shared, console, move |shared| {
         let names = Names::read(shared, &caller, &path)?;
         let mut names = names.decode();
         let total = names.len();

@@ -14,7 +14,7 @@ use zebu_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHe
 use zebu_proto::jute::{Reader, Write, begin_frame, end_frame};
 use zebu_proto::{ErrorCode, OpCode, SessionId, Xid, Zxid};
 
-use super::Refusal;
+use super::{Console, Refusal};
 use crate::accepted::{Accepted, InTurn};
 use crate::admission::{Admission, Descriptors, User};
 use crate::shared::Shared;
@@ -74,8 +74,8 @@ pub(super) struct OwnClient {
 
 impl OwnClient {
     /// Opens a session for the address `peer`.
-    pub(super) async fn connect(shared: &Shared, peer: SocketAddr) -> Result<Self, Refusal> {
-        let entrance = shared.console.entrance.get().ok_or_else(Refusal::not_serving)?;
+    pub(super) async fn connect(shared: &Shared, console: &Console, peer: SocketAddr) -> Result<Self, Refusal> {
+        let entrance = console.entrance.get().ok_or_else(Refusal::not_serving)?;
         let socket = entrance.open(shared, peer).await?;
         let mut client = Self { socket, xid: Xid(0) };
         let request = ConnectRequest {

@@ -6,14 +6,14 @@ use std::sync::atomic::Ordering;
 use serde_json::{Value, json};
 use zebu_proto::Sid;
 
-use super::members;
+use super::{Console, members};
 use crate::shared::{ServerRole, Shared};
 use crate::stats::Reading;
 
 /// Answers `status`. The values come from the same sources as those in the replies to four-letter words.
-pub(super) fn status(shared: &Arc<Shared>) -> Value {
+pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
     let role = shared.role();
-    let leader = leader(shared);
+    let leader = leader(shared, console);
     let (zxid, nodes, ephemerals, data_bytes) = {
         let replica = shared.replica.read();
         let tree = replica.tree();
@@ -24,7 +24,7 @@ pub(super) fn status(shared: &Arc<Shared>) -> Value {
             tree.data_bytes(),
         )
     };
-    let members = members::members(shared, leader, zxid);
+    let members = members::members(shared, console, leader, zxid);
     let requests = |reading: Reading| json!({ "count": reading.count, "totalMs": reading.total });
     json!({
         "server": {
@@ -53,11 +53,11 @@ pub(super) fn status(shared: &Arc<Shared>) -> Value {
 }
 
 /// Returns the leader, if this server knows it. An observer may know only the follower to which it is connected.
-fn leader(shared: &Shared) -> Option<Sid> {
+fn leader(shared: &Shared, console: &Console) -> Option<Sid> {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id,
         ServerRole::Follower => Some(Sid(shared.leader_stats.master.load(Ordering::Relaxed))),
-        ServerRole::Observer => shared.console.members.leader(),
+        ServerRole::Observer => console.members.leader(),
         ServerRole::Standalone | ServerRole::Looking | ServerRole::ReadOnly => None,
     }
 }

@@ -72,7 +72,8 @@ impl Trial {
             is_secure: false,
             body: Body::from(bytes::Bytes::from_static(data.as_bytes())),
         };
-        self.runtime.block_on(answer(&self.server.shared, request))
+        self.runtime
+            .block_on(answer(&self.server.shared, &self.server.console, request))
     }
 
     fn call(&self, from: From, method: Method, document: &str, data: &'static str) -> (u16, Value) {
@@ -163,7 +164,6 @@ fn invented_user_from_another_machine_changes_nothing() {
     assert_eq!(status, 403, "the client port is not open to other machines either");
     trial
         .server
-        .shared
         .console
         .set_client_addresses([Some(SocketAddr::from((ELSEWHERE, 2181))), None]);
     assert_eq!(trial.read(elsewhere, "node?path=/open").0, 200);
@@ -197,7 +197,7 @@ fn callers_without_a_certificate_read_only_what_the_plain_port_would_give_them()
         ([port(ELSEWHERE), port(ELSEWHERE)], 200, 200),
         ([None, port(ELSEWHERE)], 403, 403),
     ] {
-        trial.server.shared.console.set_client_addresses(ports);
+        trial.server.console.set_client_addresses(ports);
         let statuses = [here, elsewhere].map(|from| trial.read(from, "node?path=/open").0);
         assert_eq!(statuses, [of_here, of_elsewhere], "{ports:?}");
     }
@@ -213,7 +213,7 @@ fn callers_behind_a_proxy_are_not_users_of_this_machine() {
     };
     assert_eq!(trial.read(behind, "node?path=/open").0, 403);
     let port = Some(SocketAddr::from((ELSEWHERE, 2181)));
-    trial.server.shared.console.set_client_addresses([port, None]);
+    trial.server.console.set_client_addresses([port, None]);
     assert_eq!(trial.read(behind, "node?path=/open").0, 200);
     let set = "node?path=/open&version=0";
     assert_eq!(trial.call(behind, Method::PUT, set, "x").0, 403);

@@ -29,8 +29,8 @@ use tokio::time::timeout;
 use zebu_proto::jute::Write as _;
 use zebu_sasl::{ClientLogin, ClientStep, JaasFile, LoginError, SaslError, Section, ServerLogin, Service, Step};
 
-use super::transport::Transport;
 use crate::config::{Config, preferred};
+use crate::links::transport::Transport;
 
 /// Magic number at the start of each SASL packet. No other message between servers starts with these bytes.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();

@@ -51,7 +51,7 @@ impl KnownFaults {
             CallerKind::Tls => ("TLS", true),
             CallerKind::Unknown => return true,
         };
-        if self.is_news(address, fault, Instant::now()) {
+        if self.remember(address, fault, Instant::now()) {
             if is_server {
                 tracing::warn!(port, %address, "closed connections that begin with TLS, which this server does not accept between servers: from a member with sslQuorum=true, or a client that needs another port. portUnification=true accepts TLS beside plain text");
             } else {

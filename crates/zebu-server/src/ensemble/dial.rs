@@ -10,9 +10,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zebu_proto::quorum::HostPort;
 
-use super::names::Place;
 use super::protection::Protection;
-use super::transport::Transport;
+use crate::links::names::Place;
+use crate::links::transport::Transport;
 
 /// Time to wait for a response from one address before the next address is tried in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
@@ -145,7 +145,7 @@ pub(super) mod tests {
     use socket2::{Domain, Socket, Type};
 
     use super::*;
-    use crate::ensemble::names::Names;
+    use crate::links::names::Names;
 
     const LONG: Duration = Duration::from_secs(20);
     const ONCE: Patience = Patience {

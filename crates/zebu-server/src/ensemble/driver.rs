@@ -17,12 +17,10 @@ use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogRead, Members, RecentHistory};
 
 use super::background::BackgroundRuntime;
-use super::election_port::{ElectionEvent, ElectionPort};
-use super::events::{PeerEvent, ReceivedTree};
+use super::election_port::ElectionPort;
 use super::journal::Journal;
 use super::leader_connection::LeaderConnection;
 use super::learners::{Learners, SyncKind};
-use super::link::{CLOSING_MAX, Link, TreeSource};
 use super::log_feed;
 use super::membership::{self, ClientPort};
 use super::protection::Protection;
@@ -31,6 +29,9 @@ use crate::activity::{self, Activity};
 use crate::config::dynamic_files;
 use crate::events::{NodeEvent, ServerNode};
 use crate::exit::{ExitCode, Fatal};
+use crate::links::election_event::ElectionEvent;
+use crate::links::events::{PeerEvent, ReceivedTree};
+use crate::links::link::{CLOSING_MAX, Link, TreeSource};
 use crate::node_thread::{Driver, ServerHost};
 use crate::random::Random;
 use crate::shared::{CurrentMembership, Shared};
@@ -103,11 +104,11 @@ impl Driver for EnsembleDriver {
     }
 
     fn is_finished(&self, is_late: bool) -> bool {
-        self.member.is_finished() && (is_late || !self.member.needs_others())
+        self.member.is_finished(is_late)
     }
 
-    fn is_trusted(&self) -> bool {
-        self.member.peer().is_trusted()
+    fn may_snapshot(&self) -> bool {
+        self.member.may_snapshot()
     }
 
     fn has_complete_log(&self) -> bool {
@@ -127,7 +128,7 @@ impl EnsembleDriver {
             PeerEvent::OracleSaid { may_lead_alone } => member.oracle_said(out, may_lead_alone)?,
             PeerEvent::PortFailed { port } if port == out.port_number => member.port_failed(out)?,
             PeerEvent::LearnerConnected { port, id, link } if port == out.port_number => {
-                out.learners.insert(id, link);
+                out.links.learners.insert(id, link);
                 member.learner_connected(out, id)?;
                 publish(member, out);
             }
@@ -141,14 +142,14 @@ impl EnsembleDriver {
                 }
             }
             PeerEvent::LearnerLost { id } => {
-                out.learners.remove(id);
+                out.links.learners.remove(id);
                 member.learner_lost(out, id)?;
                 publish(member, out);
             }
             PeerEvent::LogRead { id, part } => member.log_read(out, id, part)?,
             PeerEvent::LeaderConnected { connection, sid, link } => {
                 if member.is_connection(connection) {
-                    out.leader = Some(link);
+                    out.links.leader = Some(link);
                     out.host.shared.leader_stats.set_master(sid);
                 }
                 member.leader_connected(out, connection, sid)?;
@@ -225,27 +226,29 @@ fn without_digest(sections: Sections) -> Sections {
 /// synchronizing.
 fn publish(member: &Member<ServerOutside>, outside: &mut ServerOutside) {
     let peer = member.peer();
-    let learners = outside.learners.iter();
-    let synced = learners.filter(|(id, link)| peer.is_synced(*id) && link.is_to_tell());
+    let learners = outside.links.learners.iter();
+    let synced = learners.filter(|(id, link)| peer.is_synced(*id) && link.mark_reported());
     for id in synced.map(|(id, _)| id).collect::<Vec<_>>() {
         learner_synced(outside, id);
     }
     let shared = &outside.host.shared;
     let own = shared.config.server_id.unwrap_or_default();
     let (stats, pending_syncs) = (&shared.leader_stats, member.pending_syncs());
-    let links: Vec<&Arc<Link>> = outside.learners.iter().map(|(_, link)| link).collect();
+    let links: Vec<&Arc<Link>> = outside.links.learners.iter().map(|(_, link)| link).collect();
     stats.publish(peer, &links, own, pending_syncs);
 }
 
 /// Logs that a learner is synchronized, and starts to measure its queue.
 fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     let stats = &outside.host.shared.stats.ensemble;
-    match outside.learners.end_sync(id) {
+    match outside.links.learners.end_sync(id) {
         Some((SyncKind::Diff, in_flight)) => stats.diffs_in_flight.add(in_flight as u64, 1),
         Some((SyncKind::Snapshot, in_flight)) => stats.snapshots_in_flight.add(in_flight as u64, 1),
         None => {}
     }
-    let Some(link) = outside.learners.get(id) else { return };
+    let Some(link) = outside.links.learners.get(id) else {
+        return;
+    };
     link.measure(link.sid().and_then(|sid| stats.learner_queues.of(sid)));
     tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in step with this server");
 }
@@ -265,14 +268,20 @@ pub(crate) struct ServerOutside {
     /// come from an earlier port and are ignored.
     pub(super) port: Option<QuorumPort>,
     pub(super) port_number: u64,
-    pub(super) learners: Learners,
+    pub(super) links: Links,
     pub(super) next_learner: Arc<AtomicU64>,
-    pub(super) leader_connection: Option<LeaderConnection>,
-    pub(super) leader: Option<Arc<Link>>,
     pub(super) random: Random,
     pub(super) journal: Journal,
     /// Runs the tasks of the ports.
     pub(super) runtime: BackgroundRuntime,
+}
+
+/// The connections of the current role. They all end with the role.
+#[derive(Default)]
+pub(super) struct Links {
+    learners: Learners,
+    leader: Option<Arc<Link>>,
+    leader_connection: Option<LeaderConnection>,
 }
 
 impl ServerOutside {
@@ -291,20 +300,6 @@ impl ServerOutside {
 
     fn shared(&self) -> &Arc<Shared> {
         &self.host.shared
-    }
-
-    /// Stops writing the log and snapshots.
-    fn release_disk(&mut self) {
-        self.host.snapshots.abandon();
-        self.host.log.release();
-    }
-
-    /// Continues the transaction log after the transaction `last`, and resumes taking snapshots.
-    fn resume_disk(&mut self, last: Zxid) {
-        let writer = self.shared().store.log_writer(last);
-        self.host.log.renew(writer);
-        let log_bytes = self.host.log.bytes();
-        self.host.snapshots.restart(self.host.applied_count, log_bytes);
     }
 
     fn stopped(&self, error: &StoreError) -> Stopped {
@@ -398,8 +393,19 @@ impl Outside for ServerOutside {
         Ok(epochs.current)
     }
 
+    fn release_files(&mut self) {
+        self.host.snapshots.abandon();
+        self.host.log.replace(None);
+    }
+
+    fn resume_files(&mut self, last: Zxid) {
+        let writer = self.shared().store.log_writer(last);
+        self.host.log.replace(Some(writer));
+        let log_bytes = self.host.log.bytes();
+        self.host.snapshots.restart(self.host.applied_count, log_bytes);
+    }
+
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped> {
-        self.release_disk();
         match self.shared().store.truncate_log(last) {
             Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
             Err(error) => Err(self.stopped(&error)),
@@ -408,37 +414,30 @@ impl Outside for ServerOutside {
 
     fn reload(&mut self) -> Result<RecentHistory, Stopped> {
         let _loading = activity::during(Activity::LoadData);
-        self.release_disk();
         let settings = self.shared().replica.read().tree().settings().clone();
         let recent_count = self.shared().config.ensemble.commit_log_count as usize;
-        let (tree, recovered, recent) =
+        let (tree, _, recent) =
             recovery::restore(&self.shared().store, settings, recent_count).map_err(|error| self.stopped(&error))?;
         self.replace_tree(tree);
-        self.resume_disk(recovered.last_zxid);
         Ok(recent)
     }
 
-    fn install_tree(&mut self, received: Self::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
-        self.release_disk();
-        let (writer, sections) = received;
+    fn install_tree(&mut self, (writer, sections): Self::ReceivedTree) -> Result<(), Stopped> {
         writer.install(sections).map_err(|error| self.stopped(&error))?;
-        self.resume_disk(last);
         Ok(())
     }
 
     fn replace_tree(&mut self, tree: Tree) {
-        let before = {
-            let mut replica = self.shared().replica.write();
-            self.shared().replica.next_tree_generation();
-            replica.replace(tree)
-        };
+        let before = self.shared().replica.replace_tree(tree);
         // Free the old tree on another thread, because freeing a million nodes takes a while.
         leftovers::free(self.shared(), before);
     }
 
     fn read_log(&mut self, read: LogRead) {
         let id = read.learner;
-        let Some(link) = self.learners.read_log(id) else { return };
+        let Some(link) = self.links.learners.read_log(id) else {
+            return;
+        };
         let shared = self.shared().clone();
         self.runtime.spawn(async move {
             let part = log_feed::read(&shared, link, read).await;
@@ -495,10 +494,10 @@ impl Outside for ServerOutside {
     }
 
     fn connect(&mut self, connection: u64, routes: Vec<Route>, delay_ms: u64) {
-        self.leader = None;
+        self.links.leader = None;
         let delay = Duration::from_millis(delay_ms);
         match LeaderConnection::open(self.shared(), &self.protection, routes, delay, connection) {
-            Ok(connection) => self.leader_connection = Some(connection),
+            Ok(connection) => self.links.leader_connection = Some(connection),
             Err(error) => {
                 tracing::error!(%error, "no thread for the connection to the leader");
                 let lost = PeerEvent::LeaderLost { connection };
@@ -509,20 +508,22 @@ impl Outside for ServerOutside {
 
     fn send_to_learner(&mut self, id: LearnerId, message: &LeaderMessage<Bytes>) {
         if matches!(message, LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. }) {
-            let in_flight = self.learners.begin_sync(id, SyncKind::Diff) as u64;
+            let in_flight = self.links.learners.begin_sync(id, SyncKind::Diff) as u64;
             let stats = &self.shared().stats.ensemble;
             stats.diffs.add(1);
             stats.diffs_in_flight.add(in_flight, 1);
         }
-        self.learners.send(id, message);
+        self.links.learners.send(id, message);
     }
 
     fn send_tree(&mut self, id: LearnerId) {
-        let in_flight = self.learners.begin_sync(id, SyncKind::Snapshot) as u64;
+        let in_flight = self.links.learners.begin_sync(id, SyncKind::Snapshot) as u64;
         let stats = &self.shared().stats.ensemble;
         stats.snapshots.add(1);
         stats.snapshots_in_flight.add(in_flight, 1);
-        let Some(link) = self.learners.get(id) else { return };
+        let Some(link) = self.links.learners.get(id) else {
+            return;
+        };
         let (capture, generation) = {
             let mut replica = self.shared().replica.write();
             (
@@ -532,13 +533,15 @@ impl Outside for ServerOutside {
         };
         let zxid = capture.zxid();
         tracing::info!(sid = link.sid(), peer = %link.peer, %zxid, nodes = capture.nodes(), "sending the whole tree to a learner");
-        self.learners.send(id, &LeaderMessage::Snap { zxid });
+        self.links.learners.send(id, &LeaderMessage::Snap { zxid });
         let source = TreeSource { capture, generation };
-        self.learners.send_tree(id, source, &self.host.shared.replica);
+        self.links.learners.send_tree(id, source, &self.host.shared.replica);
     }
 
     fn close_learner(&mut self, id: LearnerId, why: &'static str) {
-        let Some(link) = self.learners.remove(id) else { return };
+        let Some(link) = self.links.learners.remove(id) else {
+            return;
+        };
         if link.sid().is_some() {
             tracing::warn!(sid = link.sid(), peer = %link.peer, why, "closed the connection of a learner");
         } else {
@@ -548,7 +551,7 @@ impl Outside for ServerOutside {
     }
 
     fn send_to_leader(&mut self, message: &LearnerMessage<Bytes>) {
-        if let Some(link) = &self.leader
+        if let Some(link) = &self.links.leader
             && !link.send(|out| message.encode(out))
         {
             tracing::warn!(peer = %link.peer, "closed the connection to the leader: too much data waits to be sent to it");
@@ -557,12 +560,12 @@ impl Outside for ServerOutside {
     }
 
     fn flush_links(&mut self) {
-        if let Some(link) = &self.leader {
+        if let Some(link) = &self.links.leader {
             link.flush();
         }
         // Only a follower that serves observers has both a leader and learners.
-        let relaying_since = (self.leader.is_some() && self.learners.has_informs()).then(Instant::now);
-        self.learners.flush();
+        let relaying_since = (self.links.leader.is_some() && self.links.learners.has_informs()).then(Instant::now);
+        self.links.learners.flush();
         if let Some(since) = relaying_since {
             let relay_us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
             self.shared().stats.ensemble.relay_us.add(relay_us, 1);
@@ -570,23 +573,22 @@ impl Outside for ServerOutside {
     }
 
     fn take_receiving_learners(&mut self) -> Vec<LearnerId> {
-        let receiving = self.learners.iter().filter(|(_, link)| link.has_moved());
+        let receiving = self.links.learners.iter().filter(|(_, link)| link.take_progress());
         receiving.map(|(id, _)| id).collect()
     }
 
     fn take_leader_progress(&mut self) -> bool {
-        self.leader.as_ref().is_some_and(|link| link.has_moved())
+        self.links.leader.as_ref().is_some_and(|link| link.take_progress())
     }
 
     fn end_links(&mut self) {
         // Queue all remaining data before closing the port, because its connections accept no more data afterwards.
-        std::mem::take(&mut self.learners).close();
+        let mut links = std::mem::take(&mut self.links);
+        links.learners.close();
         if let Some(port) = &self.port {
             port.close();
         }
         self.port_number += 1;
-        self.leader = None;
-        self.leader_connection = None;
     }
 
     fn note(&mut self, event: Event<'_>) {

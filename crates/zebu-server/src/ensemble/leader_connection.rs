@@ -18,14 +18,14 @@ use zebu_proto::{Sid, Zxid};
 use zebu_tree::Loader;
 
 use super::dial::{self, Dialled, Patience};
-use super::events::{PeerEvent, ReceivedTree};
-use super::link::Link;
-use super::names::Names;
 use super::protection::Protection;
 use super::quorum_port::{invalid, is_closed};
 use crate::Config;
 use crate::activity::{self, Activity};
 use crate::events::NodeEvent;
+use crate::links::events::{PeerEvent, ReceivedTree};
+use crate::links::link::Link;
+use crate::links::names::Names;
 use crate::shared::Shared;
 use crate::thread::guarded;
 

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
 
-use super::broadcast::{Broadcast, CHUNK_BYTES, Section};
-use super::link::{Link, TreeSource};
 use crate::applied::Applied;
+use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
+use crate::links::link::{Link, TreeSource};
 
 /// Maximum total size of transactions that have not been sent to all observers yet, in bytes. At this limit, the
 /// connection of the slowest observer is closed. The observer then reconnects and receives the missing transactions
@@ -248,9 +248,9 @@ mod tests {
     use zebu_proto::quorum::QuorumPacket;
     use zebu_proto::{SessionId, Zxid};
 
-    use super::super::link::tests::link;
-    use super::super::transport::Transport;
     use super::*;
+    use crate::links::link::tests::link;
+    use crate::links::transport::Transport;
 
     const TXN: Bytes = Bytes::from_static(&[7; 150]);
 

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
 
-use super::names::Place;
+use crate::links::names::Place;
 
 /// Maximum number of connections that the kernel holds until this server accepts them.
 const BACKLOG: i32 = 128;

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use zebu_zab::{LogPart, LogRead, Proposal};
 
-use super::link::Link;
 use crate::activity::{self, Activity};
+use crate::links::link::Link;
 use crate::shared::Shared;
 use crate::thread::{PanicGuard, guarded};
 

@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use super::events::PeerEvent;
 use crate::events::NodeEvent;
+use crate::links::events::PeerEvent;
 use crate::shared::Shared;
 
 /// Reads the oracle's file twice per tick, and reports to the node when this server is granted or denied permission to

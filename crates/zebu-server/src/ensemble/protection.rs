@@ -26,9 +26,9 @@ use zebu_tls::{Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_
 use super::authentication::{Authentication, AuthenticationError, Unauthenticated};
 use super::background::BackgroundRuntime;
 use super::callers::{CallerKind, KnownFaults};
-use super::transport::{ReadAhead, Transport, finish};
 use crate::activity::{self, Activity};
 use crate::config::Config;
+use crate::links::transport::{ReadAhead, Transport, finish};
 use crate::start_error::StartError;
 
 /// Time limit for a TLS handshake, the same as on client ports. A longer limit applies to connections to a leader: see
@@ -206,7 +206,7 @@ impl Protection {
         let Some(tls) = &self.tls else {
             return Ok((Transport::Plain(socket), None));
         };
-        let detected = timeout(tls.detection_max, begins_with_tls(&mut socket, received)).await;
+        let detected = timeout(tls.detection_max, detect_tls(&mut socket, received)).await;
         if !detected.unwrap_or(Ok(false))? {
             return match tls.accepts_plain_text {
                 true => Ok((Transport::Plain(socket), None)),
@@ -292,7 +292,7 @@ impl Protection {
             tls.context.settings().host_names.of_clients,
         ) {
             (Err(error), Mismatch::Refused) => return Err(error),
-            (Err(error), Mismatch::Logged) if faults.is_news(peer.ip(), "name", Instant::now()) => {
+            (Err(error), Mismatch::Logged) if faults.remember(peer.ip(), "name", Instant::now()) => {
                 tracing::warn!(%sid, %peer, %error, "accepted a server, although its certificate does not name it; ssl.quorum.hostnameVerification=true refuses such certificates");
             }
             _ => {}
@@ -332,9 +332,9 @@ fn kind(error: &TlsError) -> io::ErrorKind {
     }
 }
 
-/// Returns whether the other end starts a TLS handshake. Returns `false` if the connection is closed before this can be
-/// determined.
-async fn begins_with_tls(socket: &mut TcpStream, received: &mut Vec<u8>) -> io::Result<bool> {
+/// Reads until it is clear whether the other end starts a TLS handshake. Returns `false` if the connection is closed
+/// before that.
+async fn detect_tls(socket: &mut TcpStream, received: &mut Vec<u8>) -> io::Result<bool> {
     loop {
         if let Some(is_tls) = looks_like_tls(received) {
             return Ok(is_tls);

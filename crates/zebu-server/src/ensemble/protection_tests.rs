@@ -15,9 +15,9 @@ use zebu_tls::{HostNames, Mismatch, PeerCertificate};
 use super::authentication::Unauthenticated;
 use super::callers::{CallerKind, KnownFaults};
 use super::protection::{Protection, Unprotected};
-use super::transport::Transport;
 use crate::Config;
 use crate::captured_log::CapturedLog;
+use crate::links::transport::Transport;
 use crate::stalled_tests::support::certificates::{Authority, Issued};
 
 /// The first bytes that one server sends to another.

@@ -20,14 +20,14 @@ use zebu_tls::PeerCertificate;
 use zebu_zab::LearnerId;
 
 use super::callers::{CallerKind, KnownFaults};
-use super::events::PeerEvent;
-use super::link::Link;
 use super::listening;
 use super::protection::{Protection, Unprotected};
-use super::transport::Transport;
 use crate::admission::{Descriptors, User};
-use crate::client_port::canonical;
 use crate::events::NodeEvent;
+use crate::links::events::PeerEvent;
+use crate::links::link::Link;
+use crate::links::transport::Transport;
+use crate::listeners::canonical;
 use crate::shared::Shared;
 
 /// Maximum number of open connections, many times the size of an ensemble.
@@ -297,7 +297,7 @@ impl Caller {
 
     fn log_silence(&self) {
         let peer = self.peer;
-        if self.listener.faults.is_news(peer.ip(), "silent", Instant::now()) {
+        if self.listener.faults.remember(peer.ip(), "silent", Instant::now()) {
             tracing::warn!(%peer, limit = SILENT_MAX, "closed a connection to the quorum port: too many have not identified themselves");
         }
     }
@@ -305,7 +305,7 @@ impl Caller {
     fn log_refusal(&self, error: &Unprotected, received: &[u8]) {
         let (faults, peer) = (&self.listener.faults, self.peer);
         if faults.log("quorum", peer.ip(), error.caller(received))
-            && faults.is_news(peer.ip(), "unprotected", Instant::now())
+            && faults.remember(peer.ip(), "unprotected", Instant::now())
         {
             tracing::warn!(%peer, %error, "closed a connection to the quorum port");
         } else {
@@ -356,7 +356,7 @@ impl Learner {
         let is_server = sid.is_some() || {
             let faults = &self.caller.listener.faults;
             faults.log("quorum", peer.ip(), CallerKind::judge(received))
-                && faults.is_news(peer.ip(), "end", Instant::now())
+                && faults.remember(peer.ip(), "end", Instant::now())
         };
         match why {
             _ if !is_server => {
@@ -456,9 +456,9 @@ pub(super) fn invalid(error: zebu_proto::jute::DecodeError) -> io::Error {
 mod tests {
     use tokio::io::AsyncWriteExt;
 
-    use super::super::link::tests::link;
     use super::*;
     use crate::captured_log::CapturedLog;
+    use crate::links::link::tests::link;
     use crate::{Config, Server};
 
     fn listener(server: &Server) -> Arc<Listener> {

@@ -10,11 +10,11 @@ use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{OpCode, SessionId, Sid, WallMillis, Xid};
 
-use super::events::PeerEvent;
-use super::link::Link;
 use super::stalled_disk::StalledDisk;
-use super::transport::Transport;
 use crate::events::NodeEvent;
+use crate::links::events::PeerEvent;
+use crate::links::link::Link;
+use crate::links::transport::Transport;
 use crate::shared::ServerRole;
 use crate::stalled_tests::support::{self, ports::free_port};
 use crate::stalled_tests::support::{Client, create, op, until, word};

@@ -11,17 +11,16 @@ use zebu_store::{Recovered, Store, StoreError};
 use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
 
 use super::background::BackgroundRuntime;
-use super::driver::{EnsembleDriver, ServerOutside};
+use super::driver::{EnsembleDriver, Links, ServerOutside};
 use super::election_port::{ElectionPort, ElectionPortConfig};
-use super::events::PeerEvent;
 use super::journal::Journal;
-use super::learners::Learners;
 use super::membership::{ClientPort, election_addresses};
 use super::oracle;
 use super::protection::Protection;
 use crate::activity::{self, Activity};
 use crate::config::{Config, Listen, dynamic_files};
 use crate::events::{NodeEvent, ServerNode};
+use crate::links::events::PeerEvent;
 use crate::node_thread::ServerHost;
 use crate::random::{Random, random_seed};
 use crate::shared::Shared;
@@ -96,10 +95,8 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         client_port: ClientPort::new(config.client.unwrap_or(Listen { host: None, port: 0 })),
         port: None,
         port_number: 0,
-        learners: Learners::default(),
+        links: Links::default(),
         next_learner: Arc::new(AtomicU64::new(1)),
-        leader_connection: None,
-        leader: None,
         random: Random::new(random_seed()),
         journal: Journal::new(sid, now),
         runtime,

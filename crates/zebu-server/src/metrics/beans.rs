@@ -4,7 +4,7 @@
 //! Source: `ZooKeeperServerMXBean`, `DataTreeMXBean`, `QuorumMXBean`, with the rules of the JMX exporter for
 //! Prometheus.
 
-use super::prometheus::{Kind, Label, Page};
+use super::page::{Kind, Label, Page};
 use super::table::{Number, Source, rows};
 use super::view::View;
 use crate::shared::ServerRole;

@@ -9,6 +9,7 @@
 
 mod beans;
 mod monitor;
+mod page;
 mod port;
 mod process;
 mod prometheus;

@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering;
 
 use super::table::{Number, Source, rows};
 use super::view::{Figures, View};
+use crate::java_text::{Decimal, version};
 use crate::shared::{ServerRole, Shared};
-use crate::words::{Decimal, version};
 
 /// A value of `mntr`.
 #[derive(Clone, Debug, PartialEq)]

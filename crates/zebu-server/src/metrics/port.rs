@@ -14,10 +14,11 @@ use zebu_http::{
 };
 use zebu_tls::{TlsContext, Use};
 
-use super::prometheus::{self, Wanted};
+use super::page::Wanted;
+use super::prometheus;
 use crate::admission::{Descriptors, User};
-use crate::client_port::bind;
 use crate::config::{Config, Listen, MetricNames};
+use crate::listeners::bind;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 use crate::stats::COPY_INTERVAL;

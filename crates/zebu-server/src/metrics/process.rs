@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::str::FromStr;
 
-use super::prometheus::{Kind, Page};
+use super::page::{Kind, Page};
 
 /// Number of clock ticks per second in the times that `/proc` reports. Linux uses this value on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;

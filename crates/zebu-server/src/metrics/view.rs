@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use zebu_node::{Fired, WatchesFired};
 
 use super::quotas::{self, Quota};
-use crate::ensemble::stats::{LeaderStats, Sizes};
+use crate::links::leader_stats::{LeaderStats, Sizes};
 use crate::shared::{ServerRole, Shared};
 use crate::stats::{Distribution, Reading, ServerStats};
 

@@ -8,7 +8,7 @@ use zebu_sasl::{SaslError, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
 use super::{Flow, Handled, Turn};
-use crate::words::Host;
+use crate::java_text::Host;
 
 impl Turn<'_> {
     /// Counts a packet that concerns only the connection.

@@ -8,9 +8,9 @@ use super::{Flow, Handled, Turn};
 use crate::stats::Reading;
 
 impl Turn<'_> {
-    /// Returns whether throttled requests have waited longer than the session timeout. The client has then abandoned
-    /// this connection. Source: `RequestThrottler.run`, `Request.isStale`.
-    pub(super) fn is_stale(&self, waited_ms: u64) -> bool {
+    /// Drops throttled requests that have waited longer than the session timeout, because the client has abandoned this
+    /// connection. Returns whether they are dropped. Source: `RequestThrottler.run`, `Request.isStale`.
+    pub(super) fn drop_if_stale(&self, waited_ms: u64) -> bool {
         let throttle = &self.shared.config.request_throttle;
         let is_stale = throttle.drop_stale && throttle.stale_latency_check && waited_ms > self.handle.timeout_ms();
         if is_stale {
@@ -49,7 +49,7 @@ impl Turn<'_> {
     /// Refuses a request that has waited too long, after all earlier requests have been answered.
     fn refuse_late(&mut self, frame: &RequestFrame<'_>, waited_ms: u64) -> Handled {
         self.submit();
-        if self.waits_for_answers() {
+        if self.pause_if_in_flight() {
             return (0, Flow::Wait);
         }
         self.state.next_watch = LostWatchesPosition::default();

@@ -32,8 +32,6 @@ pub(crate) struct SlowRequests {
     sample_rate: u64,
     /// Number of writes until the next one that is exported regardless of its latency.
     until_sample: u64,
-    /// Whether the last request for which [`SlowRequests::wants`] was called is exported regardless of its latency.
-    is_sampled: bool,
     /// Times at which this server prepared transactions, or received them from the leader.
     prepared: Marks,
     /// Times at which transactions became durable in this server's log.
@@ -108,7 +106,6 @@ impl SlowRequests {
             exporter: spans.endpoint.as_deref().and_then(Exporter::start),
             sample_rate,
             until_sample: sample_rate,
-            is_sampled: false,
             prepared: Marks::default(),
             logged: Marks::default(),
             applied: Zxid::ZERO,
@@ -120,20 +117,6 @@ impl SlowRequests {
 
     const fn is_on(&self) -> bool {
         self.threshold_ms != u64::MAX || self.exporter.is_some()
-    }
-
-    /// Returns whether to report a request with this latency. If so, call [`SlowRequests::add`] before calling this
-    /// function for the next request.
-    pub(crate) const fn wants(&mut self, latency_ms: u64) -> bool {
-        self.is_sampled = false;
-        if self.exporter.is_some() {
-            self.until_sample -= 1;
-            if self.until_sample == 0 {
-                self.until_sample = self.sample_rate;
-                self.is_sampled = true;
-            }
-        }
-        self.is_sampled || latency_ms >= self.threshold_ms
     }
 
     /// Records that this server has prepared all transactions up to `last`, or received them from the leader.
@@ -155,16 +138,40 @@ impl SlowRequests {
         self.applied = zxid;
     }
 
-    /// Adds a request to report, which is either slow or selected for export. `txn` is the transaction of a write.
-    /// `now` is the time at which this server began to apply the current batch.
-    #[cold]
-    pub(crate) fn add(
+    /// Notes an answered request for the next report, if it is slow or selected for export. `client` returns its session
+    /// and the client's address. `txn` is the transaction of a write. `now` is the time at which this server began to
+    /// apply the current batch.
+    pub(crate) fn observe(
         &mut self,
-        session: SessionId,
-        peer: SocketAddr,
+        client: impl FnOnce() -> (SessionId, SocketAddr),
         answered: &Answered,
         txn: Option<&Txn>,
         now: Millis,
+    ) {
+        let is_sampled = self.exporter.is_some() && self.draw_sample();
+        if is_sampled || now.since(answered.received) >= self.threshold_ms {
+            self.add(client(), answered, txn, now, is_sampled);
+        }
+    }
+
+    /// Counts a request. Returns whether it is selected for export.
+    const fn draw_sample(&mut self) -> bool {
+        self.until_sample -= 1;
+        let is_sampled = self.until_sample == 0;
+        if is_sampled {
+            self.until_sample = self.sample_rate;
+        }
+        is_sampled
+    }
+
+    #[cold]
+    fn add(
+        &mut self,
+        (session, peer): (SessionId, SocketAddr),
+        answered: &Answered,
+        txn: Option<&Txn>,
+        now: Millis,
+        is_sampled: bool,
     ) {
         let mut is_logged = now.since(answered.received) >= self.threshold_ms;
         if is_logged {
@@ -176,7 +183,7 @@ impl SlowRequests {
             self.count += 1;
             is_logged = self.count <= LINES_MAX;
         }
-        if !is_logged && !self.is_sampled {
+        if !is_logged && !is_sampled {
             return;
         }
         self.found.push(Found {
@@ -345,7 +352,7 @@ mod tests {
         let txn = Txn::Delete { path };
         let log = log_of(|| {
             let peer = ([127, 0, 0, 1], 1).into();
-            slow.add(SessionId(1), peer, &answered(3), Some(&txn), Millis(1200));
+            slow.observe(|| (SessionId(1), peer), &answered(3), Some(&txn), Millis(1200));
             slow.report(Millis(1201), at(1203));
         });
         let times = "total_ms=1103 queue_ms=10 propose_ms=20 disk_ms=40 quorum_ms=1030 apply_ms=1 reply_ms=2";
@@ -362,9 +369,8 @@ mod tests {
         let log = log_of(|| {
             for now in [10_000, 20_000] {
                 for _ in 0..LINES_MAX + 5 {
-                    slow.add(
-                        SessionId(1),
-                        ([127, 0, 0, 1], 1).into(),
+                    slow.observe(
+                        || (SessionId(1), ([127, 0, 0, 1], 1).into()),
                         &answered(3),
                         None,
                         Millis(now),
@@ -388,10 +394,8 @@ mod tests {
         config.spans.sample_rate = 4;
         let mut slow = SlowRequests::new(&config);
         for _ in 0..100 {
-            assert!(slow.wants(10_000));
-            slow.add(
-                SessionId(1),
-                ([127, 0, 0, 1], 1).into(),
+            slow.observe(
+                || (SessionId(1), ([127, 0, 0, 1], 1).into()),
                 &answered(3),
                 None,
                 Millis(10_100),

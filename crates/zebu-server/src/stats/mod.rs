@@ -1,6 +1,6 @@
 //! Counters and measurements of a running server. The module `metrics` defines the names under which they are reported.
 //!
-//! Counters are relaxed atomics. Threads do not update them for each request: [`Run`], [`Replies`] and [`NodeTimes`]
+//! Counters are relaxed atomics. Threads do not update them for each request: [`Run`], [`Replies`] and `NodeTimes`
 //! collect the values from several requests, and then add them in one step.
 
 use std::collections::BTreeMap;
@@ -13,17 +13,14 @@ use parking_lot::Mutex;
 mod connection;
 mod learners;
 mod namespaces;
-mod node;
 mod quotas;
 mod recent;
 mod replies;
-mod txns;
 mod values;
 
 pub(crate) use self::connection::ConnStats;
 pub(crate) use self::learners::{LearnerQueue, LearnerQueues};
 pub(crate) use self::namespaces::{Collected, Namespaces};
-pub(crate) use self::node::NodeTimes;
 pub(crate) use self::quotas::QuotaRefusals;
 pub(crate) use self::recent::INTERVAL as COPY_INTERVAL;
 pub(crate) use self::replies::{OpCounts, Replies, Sizes};

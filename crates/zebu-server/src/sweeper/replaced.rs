@@ -163,8 +163,8 @@ mod tests {
             let conn = Arc::new(conn(id).await);
             establish(&conn);
             let mut queue = conn.outbox.lock();
-            (0..200).for_each(|_| queue.rope.put_shared(&value));
-            conn.outbox.count(&mut queue, &shared.limits);
+            let put = |rope: &mut zebu_node::Rope| (0..200).for_each(|_| rope.put_shared(&value));
+            conn.outbox.push(&mut queue, &shared.limits, put);
             drop(queue);
             replaced.by_conn.insert(conn.id, 200 * MIB);
             shared.conns.lock().insert(conn.id, conn);

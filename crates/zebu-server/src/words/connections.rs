@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use zebu_node::ConnId;
 use zebu_proto::OpCode;
 
-use super::text::Address;
 use crate::conn::Conn;
+use crate::java_text::Address;
 use crate::shared::Shared;
 use crate::stats::ConnStats;
 

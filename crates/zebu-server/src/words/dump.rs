@@ -12,9 +12,9 @@ use zebu_node::{Now, SessionHandle, SessionTracker, bucket_end};
 use zebu_proto::{Millis, SessionId, WallMillis};
 
 use super::connections;
-use super::text::{Address, Date};
 use crate::conn::Conn;
 use crate::events::{NodeEvent, ServerNode};
+use crate::java_text::{Address, Date};
 use crate::shared::{ServerRole, Shared};
 
 /// Number of sessions that the node thread copies without interruption, which takes about 10 µs.

@@ -6,8 +6,8 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::text::version;
 use crate::account;
+use crate::java_text::version;
 
 const NOTHING: &str = "<NA>";
 

@@ -34,13 +34,9 @@ pub(crate) mod dump;
 pub(crate) mod environment;
 pub(crate) mod files;
 pub(crate) mod overview;
-mod text;
-pub(crate) mod turns;
 pub(crate) mod watches;
 
 pub(crate) use environment::host_name;
-pub use text::version;
-pub(crate) use text::{Address, Decimal, Host};
 
 /// A four-letter word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,7 +165,7 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
     for piece in answer.as_bytes().chunks(PIECE_BYTES) {
         conn.outbox.lock().rope.put(piece);
         loop {
-            match conn.outbox.flush() {
+            match conn.outbox.flush(&shared.limits) {
                 Flushed::Done => break,
                 Flushed::Broken => return conn.close(Close::Now),
                 Flushed::Blocked => {}

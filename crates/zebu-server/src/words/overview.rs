@@ -4,10 +4,11 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::text::Decimal;
-use super::{connections, text};
+use super::connections;
 use crate::conn::Conn;
-use crate::ensemble::stats::Sizes;
+use crate::java_text;
+use crate::java_text::Decimal;
+use crate::links::leader_stats::Sizes;
 use crate::shared::{ServerRole, Shared};
 
 /// Answers `srvr` with an overview of the server. Source: `StatCommand`, `ServerStats.toString`.
@@ -30,7 +31,7 @@ pub(super) fn with_clients(shared: &Shared, asker: &Arc<Conn>) -> String {
 }
 
 fn head(shared: &Shared, out: &mut String) {
-    let _ = writeln!(out, "Zookeeper version: {}", text::version());
+    let _ = writeln!(out, "Zookeeper version: {}", java_text::version());
     if shared.role() == ServerRole::ReadOnly {
         out.push_str("READ-ONLY mode; serving only read-only clients\n");
     }

@@ -15,7 +15,7 @@ use zebu_node::{Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Repli
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, Notification, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
-use zebu_store::{EpochFile, LogWriter, Store, StoreError};
+use zebu_store::{EpochFile, LogRolls, LogWriter, Store, StoreError};
 use zebu_tree::Tree;
 use zebu_tree::snapshot::Capture;
 use zebu_zab::{LearnerId, LogPart, LogRead, Members, OwnHistory, Proposal, RecentHistory};
@@ -104,9 +104,7 @@ pub(crate) struct Machine {
     pub(crate) logged: Zxid,
     /// A snapshot that will be written to disk as soon as the log contains the snapshot's last transaction.
     unwritten_snapshot: Option<Dump>,
-    /// The last transactions of recent snapshots. When the log reaches a batch that contains only later transactions
-    /// than one of these snapshots, it continues in a new file.
-    rolls_after: Vec<Zxid>,
+    rolls: LogRolls,
     /// The last transaction that a leader has proposed to this server.
     pub(crate) received: Zxid,
     /// The epochs that this server believes it has saved. Because of an injected fault, they may be missing on disk.
@@ -163,7 +161,7 @@ impl Machine {
             flushing: None,
             logged: last,
             unwritten_snapshot: None,
-            rolls_after: Vec::new(),
+            rolls: LogRolls::default(),
             received: last,
             accepted: own.accepted_epoch,
             current: own.current_epoch,
@@ -220,7 +218,7 @@ impl Machine {
     }
 
     /// Sometimes simulates a power failure between two steps of saving an ensemble configuration.
-    fn may_crash(&mut self) -> Result<(), Stopped> {
+    fn crash_sometimes(&mut self) -> Result<(), Stopped> {
         let left = &mut self.conditions.crash_in;
         let is_commanded = *left == Some(0);
         *left = left.and_then(|left| left.checked_sub(1));
@@ -305,7 +303,7 @@ impl Machine {
     /// Writes a snapshot of the tree. Real servers do this periodically.
     pub(crate) fn snapshot(&mut self) -> Stored<()> {
         let dump = dump(self.replica.tree_mut());
-        self.rolls_after.push(dump.zxid);
+        self.rolls.add_snapshot(dump.zxid);
         write_snapshot(&self.store, &dump)
     }
 
@@ -313,16 +311,9 @@ impl Machine {
     pub(crate) fn begin_snapshot(&mut self) {
         if self.unwritten_snapshot.is_none() {
             let dump = dump(self.replica.tree_mut());
-            self.rolls_after.push(dump.zxid);
+            self.rolls.add_snapshot(dump.zxid);
             self.unwritten_snapshot = Some(dump);
         }
-    }
-
-    /// Closes the log, and abandons an unfinished snapshot, before files are truncated or replaced.
-    fn release_disk(&mut self) {
-        self.log = None;
-        self.unwritten_snapshot = None;
-        self.rolls_after.clear();
     }
 
     /// Returns whether any messages to other servers have not been passed to the sockets yet.
@@ -404,11 +395,8 @@ impl Host for Machine {
     }
 
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
-        let begun = self.rolls_after.len();
-        if let Some((first, _)) = batch.records().next() {
-            self.rolls_after.retain(|last| *last >= first);
-        }
-        let rolls = self.rolls_after.len() < begun;
+        let first = batch.records().next();
+        let rolls = first.is_some_and(|(first, _)| self.rolls.take_due(first));
         let log = self.log.as_mut();
         let appended = log.map_or(Ok(()), |log| {
             if rolls {
@@ -504,33 +492,37 @@ impl Outside for Machine {
         Ok(self.current)
     }
 
+    fn release_files(&mut self) {
+        self.log = None;
+        self.unwritten_snapshot = None;
+        self.rolls = LogRolls::default();
+    }
+
+    fn resume_files(&mut self, last: Zxid) {
+        self.logged = last;
+        self.log = Some(self.store.log_writer(last));
+    }
+
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped> {
         self.take_time(15);
-        self.release_disk();
         let cut = self.cut(last);
         self.stored(cut)
     }
 
     fn reload(&mut self) -> Result<RecentHistory, Stopped> {
-        self.release_disk();
         let read = self.read_history();
         let (tree, recent) = self.stored(read)?;
         self.replace(tree);
-        self.logged = recent.last();
-        self.received = self.logged;
-        self.log = Some(self.store.log_writer(self.logged));
+        self.received = recent.last();
         Ok(recent)
     }
 
-    fn install_tree(&mut self, received: Dump, last: Zxid) -> Result<(), Stopped> {
+    fn install_tree(&mut self, received: Dump) -> Result<(), Stopped> {
         self.step(Step::Installing(received.clone()));
         self.interrupt();
         self.take_time(15);
-        self.release_disk();
         let installed = self.install(&received);
         self.stored(installed)?;
-        self.logged = last;
-        self.log = Some(self.store.log_writer(last));
         self.is_trusted = true;
         self.step(Step::Installed);
         Ok(())
@@ -546,16 +538,16 @@ impl Outside for Machine {
     }
 
     fn keep_proposed_config(&mut self, config: Option<&QuorumConfig>) -> Result<(), Stopped> {
-        self.may_crash()?;
+        self.crash_sometimes()?;
         let config = config.filter(|_| self.bug != Some(Bug::LastSeenForgotten));
         self.kept.borrow_mut().next = config.map(|config| Arc::new(config.clone()));
-        self.may_crash()
+        self.crash_sometimes()
     }
 
     fn keep_committed_config(&mut self, config: &Arc<QuorumConfig>) -> Result<(), Stopped> {
-        self.may_crash()?;
+        self.crash_sometimes()?;
         self.kept.borrow_mut().committed = config.clone();
-        self.may_crash()
+        self.crash_sometimes()
     }
 
     fn meet(&mut self, _: &Members) {}

@@ -140,7 +140,7 @@ impl World {
     // Sending.
 
     pub(super) fn send_to_learner(&mut self, side: Side, ms: u64, id: LearnerId, mut packet: Packet) {
-        if !self.passes(side, id, &mut packet) {
+        if !self.filter_to_learner(side, id, &mut packet) {
             return;
         }
         match self.conns.get_mut(&id).map(|link| &mut link.after_tree) {
@@ -152,7 +152,7 @@ impl World {
 
     pub(super) fn send_to_leader(&mut self, side: Side, ms: u64, packet: Packet) {
         if let Some(id) = self.servers[side.server].leader_link
-            && self.asks_leader(side, id, &packet)
+            && self.filter_to_leader(side, id, &packet)
         {
             self.send(id, side, ms, Parcel::Packet(packet));
         }
@@ -240,7 +240,7 @@ impl World {
                         self.note_end(to, *session);
                         self.revalidation_asked(id, *session);
                     }
-                    if self.hears_leader(id, &message) {
+                    if self.filter_from_learner(id, &message) {
                         said.push(message);
                     }
                 }
@@ -254,7 +254,7 @@ impl World {
                     if let LeaderMessage::Revalidate { session, .. } = &message {
                         self.revalidation_answered(id, *session)?;
                     }
-                    if self.hears_learner(id, to, &mut message)? {
+                    if self.filter_from_leader(id, to, &mut message)? {
                         said.push(message);
                     }
                 }

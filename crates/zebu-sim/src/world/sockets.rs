@@ -2,8 +2,7 @@
 //! real server. All other requests go to the member.
 
 use zebu_member::Member;
-use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope};
-use zebu_proto::OpCode;
+use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
 use zebu_proto::client::RequestFrame;
 
 use super::*;
@@ -30,10 +29,6 @@ pub(super) enum ToServer {
     Frames(Vec<u8>),
     /// The connection has closed.
     Gone,
-}
-
-fn needs_node(op: i32) -> bool {
-    OpCode::is_client_write(op) || op == OpCode::Sync.code()
 }
 
 impl World {
@@ -153,7 +148,7 @@ fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket,
     let ids = socket.ids();
     let mut rest = frames;
     while let Some(frame) = RequestFrame::all(rest).next() {
-        if !socket.is_idle() || needs_node(frame.op) {
+        if !socket.is_idle() || needs_node(frame.op, true) {
             break;
         }
         if !machine.replica.is_serving() {

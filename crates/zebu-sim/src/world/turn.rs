@@ -168,11 +168,7 @@ impl World {
     /// Stops a process that is shutting down, once it has completed all accepted requests.
     fn end_if_finished(&mut self, side: Side) {
         let now = self.now;
-        let is_over = |process: &mut Process| {
-            process
-                .ends_by
-                .is_some_and(|by| process.member.is_finished() && (by <= now || !process.member.needs_others()))
-        };
+        let is_over = |process: &mut Process| process.ends_by.is_some_and(|by| process.member.is_finished(by <= now));
         if self.process_of(side).is_some_and(is_over) {
             self.restart(side, false);
         }
@@ -372,7 +368,7 @@ impl World {
         let Some(process) = self.process_of(side) else {
             return Ok(());
         };
-        if !process.machine.is_trusted || !process.member.has_complete_log() {
+        if !process.member.may_snapshot() {
             return Ok(());
         }
         let taken = match process.is_logged() {

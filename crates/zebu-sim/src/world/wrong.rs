@@ -28,7 +28,7 @@ pub(super) struct WrongLink {
 
 impl World {
     /// Returns whether the leader sends this packet. An injected fault may suppress or replace the packet.
-    pub(super) fn passes(&mut self, side: Side, id: LearnerId, packet: &mut Packet) -> bool {
+    pub(super) fn filter_to_learner(&mut self, side: Side, id: LearnerId, packet: &mut Packet) -> bool {
         let bug = self.plan.bug;
         let cuts_at_epoch_starts = self.cuts_at_epoch_starts || bug == Some(Bug::FirstRecordSurvivesTruncation);
         if !cuts_at_epoch_starts && !matches!(bug, Some(Bug::RegisteredLate | Bug::HoleInCommittedLog)) {
@@ -70,7 +70,7 @@ impl World {
 
     /// Returns whether the learner sends this packet to its leader. If a fault is injected, the learner may receive a
     /// forged answer instead.
-    pub(super) fn asks_leader(&mut self, side: Side, id: LearnerId, packet: &Packet) -> bool {
+    pub(super) fn filter_to_leader(&mut self, side: Side, id: LearnerId, packet: &Packet) -> bool {
         if self.plan.bug != Some(Bug::SessionsUnasked) || packet.kind() != Some(PacketType::Revalidate) {
             return true;
         }
@@ -85,7 +85,7 @@ impl World {
 
     /// Lets the fault injected into the leader drop a message from a learner. Returns whether the leader should still
     /// process the message.
-    pub(super) fn hears_leader(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
+    pub(super) fn filter_from_learner(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
         let bug = self.plan.bug;
         let Some(link) = self.conns.get_mut(&id) else {
             return false;
@@ -108,7 +108,7 @@ impl World {
 
     /// Lets the fault injected into the learner change or drop a message from its leader. Returns whether the learner
     /// should still process the message.
-    pub(super) fn hears_learner(
+    pub(super) fn filter_from_leader(
         &mut self,
         id: LearnerId,
         side: Side,

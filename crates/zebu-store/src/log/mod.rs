@@ -14,12 +14,14 @@ mod iterator;
 mod mark;
 mod newest;
 mod repair;
+mod rolls;
 mod writer;
 
 pub(crate) use file::{FileEnd, LogFileReader, ReadRules};
 pub(crate) use iterator::follows;
 pub use iterator::{LogIterator, LogRecord};
 pub(crate) use repair::{cut_at, cut_out, make_writable, write_again};
+pub use rolls::LogRolls;
 pub use writer::LogWriter;
 
 use zebu_proto::Zxid;

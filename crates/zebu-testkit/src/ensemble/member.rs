@@ -249,7 +249,7 @@ impl Member {
     /// # Errors
     /// If the server implementation is not installed or cannot be started.
     pub fn start(&mut self) -> Result<()> {
-        if self.is_running()? {
+        if self.poll_running()? {
             return Ok(());
         }
         let mut command = self.command()?;
@@ -265,7 +265,7 @@ impl Member {
     ///
     /// # Errors
     /// If the operating system does not know the process.
-    pub fn is_running(&mut self) -> Result<bool> {
+    pub fn poll_running(&mut self) -> Result<bool> {
         Ok(self.process.is_some() && self.ended()?.is_none())
     }
 

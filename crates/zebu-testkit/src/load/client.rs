@@ -380,7 +380,7 @@ impl Client {
         let mut sendings = Vec::new();
         let mut watched = BTreeSet::new();
         for request in requests {
-            let watch = self.wants_watch(request) && watched.insert(request.clone());
+            let watch = self.choose_watch(request) && watched.insert(request.clone());
             let op = match (request, watch) {
                 (Request::Get(path), true) => Op::GetAndWatch(path.clone()),
                 (Request::Children(path), true) => Op::ChildrenAndWatch(path.clone()),
@@ -489,7 +489,7 @@ impl Client {
     }
 
     /// Decides whether a read should also set a watch. Only some reads do, and only if the node has no such watch yet.
-    fn wants_watch(&mut self, request: &Request) -> bool {
+    fn choose_watch(&mut self, request: &Request) -> bool {
         let count = self.data_watches.len() + self.child_watches.len();
         let is_free = match request {
             Request::Get(path) => !self.data_watches.contains(path),

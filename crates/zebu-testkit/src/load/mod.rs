@@ -358,7 +358,7 @@ fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Res
                 let path = format!("{folder}/{name}");
                 let [ephemeral, brief, container] = FLEETING.map(|part| name.contains(part));
                 let may_stay = match folder {
-                    OWN if brief || container => !is_deserted(reader, &path, container)?,
+                    OWN if brief || container => !check_deserted(reader, &path, container)?,
                     OWN if !ephemeral => true,
                     _ => is_open,
                 };
@@ -374,7 +374,7 @@ fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Res
 
 /// Returns whether the servers must delete a node because it has no children. A container must also have had a child
 /// before.
-fn is_deserted(reader: &mut Client, path: &str, is_container: bool) -> Result<bool> {
+fn check_deserted(reader: &mut Client, path: &str, is_container: bool) -> Result<bool> {
     let outcomes = ask(reader, &[Request::Children(path.to_owned())])?;
     Ok(outcomes.iter().any(|outcome| match outcome {
         Outcome::Done {

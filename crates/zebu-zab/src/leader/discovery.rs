@@ -92,6 +92,20 @@ impl Leader {
         self.histories.insert(sid, epoch);
     }
 
+    /// Records whether a voter still supports this server, according to its latest notification.
+    pub(crate) fn note_support(&mut self, sid: Sid, supports: bool) {
+        if supports {
+            self.elsewhere.remove(&sid);
+        } else {
+            self.elsewhere.insert(sid);
+        }
+    }
+
+    /// Returns whether the voters that do not support another server form all necessary quorums.
+    pub(crate) fn may_get_support(&self, members: &Members) -> bool {
+        members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
+    }
+
     /// Returns whether a voter may have a history of a later epoch than this leader's. Such a voter could win an
     /// election, and its history would then replace the transactions that this leader has committed.
     ///
@@ -168,6 +182,7 @@ impl Leader {
                 //
                 // Source: `Leader.waitForEpochAck`.
                 self.close(id, "the learner has a longer history than the leader", out);
+                self.ahead.extend(sid.filter(|_| is_voter));
                 if is_voter && self.is_needed(sid) {
                     self.resign("a voter has a longer history than this server", out);
                 }
@@ -194,8 +209,7 @@ impl Leader {
     /// election would have the same result. A server that votes only in an uncommitted configuration may have
     /// transactions that can no longer be committed. The histories of such servers matter only if the servers without a
     /// longer history do not form a quorum.
-    fn is_needed(&mut self, sid: Option<Sid>) -> bool {
-        self.ahead.extend(sid);
+    fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))
             || !members.all_quorums(|sid| !ahead.contains(&sid))

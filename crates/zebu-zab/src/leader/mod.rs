@@ -229,6 +229,8 @@ pub struct Leader {
     histories: BTreeMap<Sid, i64>,
     /// Voters that had a longer history than this server when they connected.
     ahead: BTreeSet<Sid>,
+    /// Voters that have supported another server since this one was elected.
+    elsewhere: BTreeSet<Sid>,
     /// Whether the oracle permits this server to decide alone in an ensemble with two voters.
     may_lead_alone: bool,
     /// Whether this server was elected without the vote of the only other voter.
@@ -298,6 +300,7 @@ impl Leader {
             logged_after: BTreeMap::new(),
             histories: BTreeMap::new(),
             ahead: BTreeSet::new(),
+            elsewhere: BTreeSet::new(),
             may_lead_alone: false,
             is_elected_alone: false,
             counter_end: COUNTER_END,

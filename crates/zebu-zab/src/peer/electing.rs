@@ -97,7 +97,7 @@ impl Peer {
     /// Makes an elected server look for a leader again when too many voters support another server. Java ZooKeeper
     /// waits until `initLimit` has passed.
     fn note_elsewhere(&mut self, from: Sid, notification: &Notification, out: &mut Effects) {
-        let Role::Leading(leader) = &self.role else { return };
+        let Role::Leading(leader) = &mut self.role else { return };
         if leader.established().is_some() || !self.config.members.is_voter(from) {
             return;
         }
@@ -111,13 +111,8 @@ impl Peer {
             PeerState::Following | PeerState::Leading => notification.vote.leader != self.config.sid,
             PeerState::Observing => false,
         };
-        if !is_elsewhere {
-            self.elsewhere.remove(&from);
-            return;
-        }
-        self.elsewhere.insert(from);
-        let members = &self.config.members;
-        if !members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid)) {
+        leader.note_support(from, !is_elsewhere);
+        if is_elsewhere && !leader.may_get_support(&self.config.members) {
             self.settle("too many voters support another server", out);
         }
     }
@@ -148,7 +143,6 @@ impl Peer {
         let (config, own) = (&self.config, self.own);
         match decision {
             Decision::Lead => {
-                self.elsewhere.clear();
                 let mut leader = Leader::new(config.sid, config.members.clone(), config.times, own, history, now);
                 leader.limit_syncs(self.sync_limits);
                 if self.reads_log {

@@ -416,7 +416,7 @@ impl<'a> Course<'a> {
             for member in &mut leavers {
                 // A member that was killed after it had stored the new list refuses to start, because it is no longer a
                 // server of the ensemble.
-                if self.crashes && !member.is_running()? {
+                if self.crashes && !member.poll_running()? {
                     continue;
                 }
                 let status = member.stop(STOP_WITHIN)?;

@@ -6,8 +6,9 @@ use std::sync::atomic::Ordering;
 use super::super::json::{Fields, Json};
 use super::fields;
 use crate::conn::Conn;
+use crate::java_text::Address;
 use crate::shared::Shared;
-use crate::words::{Address, connections, dump, watches};
+use crate::words::{connections, dump, watches};
 
 /// Level of detail in the description of a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]

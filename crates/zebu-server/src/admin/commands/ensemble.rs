@@ -57,7 +57,7 @@ pub(super) fn observers(shared: &Shared) -> Fields {
         Json::object([
             (
                 "remote_socket_address",
-                crate::words::Address(link.peer).to_string().into(),
+                crate::java_text::Address(link.peer).to_string().into(),
             ),
             ("sid", sid.0.into()),
             ("established", link.established.0.into()),

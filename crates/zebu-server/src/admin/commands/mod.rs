@@ -202,7 +202,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
 /// Logs who was refused a command, so that an operator notices attempts with wrong passwords.
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
-    if shared.client_faults.is_news(peer.ip(), error, Instant::now()) {
+    if shared.client_faults.remember(peer.ip(), error, Instant::now()) {
         tracing::warn!(%peer, command, error, "admin command refused; repetitions are logged at level debug");
     } else {
         tracing::debug!(%peer, command, error, "admin command refused");

@@ -6,10 +6,11 @@ use std::time::UNIX_EPOCH;
 
 use super::super::json::{Fields, Json};
 use super::{clients, fields};
-use crate::ensemble::stats::Sizes;
+use crate::java_text::version;
+use crate::links::leader_stats::Sizes;
 use crate::metrics::{self, Value};
 use crate::shared::{ServerRole, Shared};
-use crate::words::{environment, files, overview, version};
+use crate::words::{environment, files, overview};
 
 pub(super) fn configuration(shared: &Shared) -> Fields {
     let config = &shared.config;

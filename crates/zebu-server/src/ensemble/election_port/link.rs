@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use zebu_proto::jute::DecodeError;
 use zebu_proto::quorum::election_frame;
 
-use crate::ensemble::transport::Transport;
+use crate::links::transport::Transport;
 
 /// Maximum number of bytes per read. Most frames contain only a few hundred bytes.
 const READ_BYTES: usize = 4 << 10;

@@ -19,11 +19,11 @@ use super::link::Link;
 use super::mailbox::Arrival;
 use super::state::{Inner, PanicGuard};
 use crate::admission::{Descriptors, User};
-use crate::client_port::canonical;
 use crate::ensemble::authentication::Unauthenticated;
 use crate::ensemble::callers::{CallerKind, KnownFaults};
 use crate::ensemble::protection::Unprotected;
-use crate::ensemble::transport::Transport;
+use crate::links::transport::Transport;
+use crate::listeners::canonical;
 
 /// Maximum number of connections on which no initial message has arrived yet. At this limit, each new connection
 /// replaces the oldest one, which is probably not from a server: servers identify themselves immediately.
@@ -85,7 +85,7 @@ impl Silent {
         if self.callers.len() >= SILENT_MAX
             && let Some((oldest, peer)) = self.callers.pop_front()
         {
-            if faults.is_news(peer.ip(), "silent", Instant::now()) {
+            if faults.remember(peer.ip(), "silent", Instant::now()) {
                 tracing::warn!(%peer, limit = SILENT_MAX, "closed a connection to the election port: too many have not identified themselves");
             }
             oldest.abort();
@@ -185,7 +185,7 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
         }
     };
     if let Err(refusal) = greeted {
-        if port.faults.is_news(address.ip(), refusal.kind(), Instant::now()) {
+        if port.faults.remember(address.ip(), refusal.kind(), Instant::now()) {
             tracing::warn!(peer = %address, %refusal, "closed a connection to the election port");
         } else {
             tracing::debug!(peer = %address, %refusal, "closed a connection to the election port");

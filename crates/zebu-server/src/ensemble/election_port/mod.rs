@@ -19,7 +19,6 @@
 //!
 //! Source: `QuorumCnxManager`.
 
-mod event;
 mod link;
 mod listener;
 mod mailbox;
@@ -42,13 +41,12 @@ use tokio::sync::watch;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, INITIAL_ADDRESS_BYTES_MAX, InitialMessage};
 
-pub(crate) use self::event::ElectionEvent;
-use self::event::EventSink;
 pub(crate) use self::state::ElectionPortConfig;
 use self::state::{Inner, Open, Own, PanicGuard, Peers};
 use super::callers::KnownFaults;
 use super::listening;
-use super::names::Place;
+use crate::links::election_event::EventSink;
+use crate::links::names::Place;
 
 /// Pause between two attempts to open the port. Source: `QuorumCnxManager.Listener`.
 const BIND_PAUSE: Duration = Duration::from_secs(1);

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, Notification};
 
-use super::event::{ElectionEvent, Received};
 use super::link::Link;
 use super::mailbox::{Arrival, Mailbox};
 use super::state::{Inner, PanicGuard};
 use crate::ensemble::dial::{self, Dialled, Patience};
+use crate::links::election_event::{ElectionEvent, Received};
 
 /// Maximum number of connected servers that are not members of the ensemble. Such servers are usually about to join the
 /// ensemble.

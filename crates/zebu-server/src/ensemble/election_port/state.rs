@@ -12,12 +12,12 @@ use tokio::sync::watch;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{ConnectionVersion, HostPort};
 
-use super::event::{ElectionEvent, EventSink};
 use super::mailbox::Mailbox;
 use crate::ensemble::callers::KnownFaults;
 use crate::ensemble::dial::SocketOptions;
-use crate::ensemble::names::Names;
 use crate::ensemble::protection::Protection;
+use crate::links::election_event::{ElectionEvent, EventSink};
+use crate::links::names::Names;
 
 /// Configuration of an election port.
 #[derive(Clone)]

@@ -14,6 +14,7 @@ use zebu_proto::quorum::{ConnectionVersion, Notification, PeerEpoch, PeerState, 
 
 use super::*;
 use crate::captured_log::CapturedLog;
+use crate::links::election_event::ElectionEvent;
 
 mod moving;
 mod sasl;

@@ -8,11 +8,12 @@ use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Millis, WallMillis, Zxid};
 use zebu_zab::Proposal;
 
-use super::ServerStats;
-use super::txns::{Stage, TxnsInFlight, time_of};
-use super::values::{Distribution, Run};
-use crate::ensemble::events::PeerEvent;
+use self::txns::{Stage, TxnsInFlight, time_of};
 use crate::events::NodeEvent;
+use crate::links::events::PeerEvent;
+use crate::stats::{Distribution, Run, ServerStats};
+
+mod txns;
 
 /// Only one out of this many transactions is used to measure how fast learners acknowledge transactions. Source:
 /// `leader.ackLoggingFrequency`.

@@ -35,7 +35,7 @@ const UNHANDLED_BYTES_MAX: usize = 16 << 20;
 const PIECE_BYTES: usize = 128 << 10;
 /// Time limit for sending the remaining queue before a connection is closed. Without this limit, a frozen process at
 /// the other end could prevent this server from freeing the connection and the tree that is being sent.
-pub(super) const CLOSING_MAX: Duration = Duration::from_secs(2);
+pub(crate) const CLOSING_MAX: Duration = Duration::from_secs(2);
 /// Maximum size of one write, in bytes. A kernel accepts a few hundred kilobytes at a time.
 const WRITE_BYTES: usize = 256 << 10;
 /// Initial buffer size for a packet without a transaction.
@@ -55,7 +55,7 @@ pub(crate) struct Link {
     /// Server id (sid) of the learner, once the learner has sent it.
     sid: OnceLock<Sid>,
     /// Whether it has already been logged that the learner is synchronized.
-    is_told: AtomicBool,
+    is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
     /// Notified when the queue is empty.
@@ -67,7 +67,7 @@ pub(crate) struct Link {
     log: Mutex<Option<LogPartReader>>,
     unhandled: AtomicUsize,
     has_room: Notify,
-    /// Whether the transfer of a tree has made progress since the last call to [`Link::has_moved`].
+    /// Whether the transfer of a tree has made progress since the last call to [`Link::take_progress`].
     has_moved: AtomicBool,
     /// Number of received packets, and how many of them forward a client's request.
     received: AtomicU64,
@@ -230,7 +230,7 @@ impl Link {
     ///
     /// # Errors
     /// If the process has reached its limit of open file descriptors.
-    pub(super) fn new(transport: &Transport, peer: SocketAddr) -> io::Result<Arc<Self>> {
+    pub(crate) fn new(transport: &Transport, peer: SocketAddr) -> io::Result<Arc<Self>> {
         let queue = Queue {
             socket: transport.duplicate()?,
             ..Queue::default()
@@ -239,7 +239,7 @@ impl Link {
             peer,
             established: clock::wall(),
             sid: OnceLock::new(),
-            is_told: AtomicBool::new(false),
+            is_reported: AtomicBool::new(false),
             queue: Mutex::new(queue),
             wake: Notify::new(),
             drained: Notify::new(),
@@ -264,10 +264,9 @@ impl Link {
         self.sid.get().map(|sid| sid.0)
     }
 
-    /// Returns whether to log that the learner has synchronized. Only the first call returns `true`, so this is logged
-    /// once.
-    pub(crate) fn is_to_tell(&self) -> bool {
-        !self.is_told.swap(true, Ordering::Relaxed)
+    /// Records that the learner's synchronization has been logged. Only the first call returns `true`.
+    pub(crate) fn mark_reported(&self) -> bool {
+        !self.is_reported.swap(true, Ordering::Relaxed)
     }
 
     /// Queues a packet until the next [`Link::flush`]. Returns `false` if there are too many unsent bytes, because the
@@ -295,7 +294,7 @@ impl Link {
     }
 
     /// Queues packets that are shared with other links.
-    pub(super) fn send_shared(&self, section: Section) {
+    pub(crate) fn send_shared(&self, section: Section) {
         let mut queue = self.queue.lock();
         if !queue.is_over {
             queue.bytes += section.len();
@@ -322,17 +321,17 @@ impl Link {
     }
 
     /// Lets the task send the queue.
-    pub(super) fn flush_later(&self) {
+    pub(crate) fn flush_later(&self) {
         self.wake.notify_one();
     }
 
     /// Announces that more packets will be queued before the next flush. [`Link::drained`] then waits for this flush.
-    pub(super) fn expect_flush(&self) {
+    pub(crate) fn expect_flush(&self) {
         self.queue.lock().awaits_flush = true;
     }
 
     /// Waits until the queue is empty or the connection is closed.
-    pub(super) async fn drained(&self) {
+    pub(crate) async fn drained(&self) {
         while !self.queue.lock().is_drained() {
             self.drained.notified().await;
         }
@@ -340,7 +339,7 @@ impl Link {
 
     /// Reads the next part of the transaction log for the learner. `open` creates a new reader if the existing reader
     /// is at a different position.
-    pub(super) fn read_log(
+    pub(crate) fn read_log(
         &self,
         read: &LogRead,
         open: impl FnOnce() -> Result<Option<LogPartReader>, StoreError>,
@@ -362,12 +361,12 @@ impl Link {
     }
 
     /// Starts to measure how long packets wait to be sent.
-    pub(super) fn measure(&self, queue: Option<Arc<LearnerQueue>>) {
+    pub(crate) fn measure(&self, queue: Option<Arc<LearnerQueue>>) {
         self.queue.lock().packets.measure(queue);
     }
 
     /// Counts received packets. `requests` is the number of those that forward a client's request.
-    pub(super) fn count_received(&self, packets: u64, requests: u64) {
+    pub(crate) fn count_received(&self, packets: u64, requests: u64) {
         self.received.fetch_add(packets, Ordering::Relaxed);
         self.requests.fetch_add(requests, Ordering::Relaxed);
     }
@@ -398,7 +397,7 @@ impl Link {
     }
 
     /// Closes the connection immediately and frees the queue.
-    pub(super) fn abandon(&self) {
+    pub(crate) fn abandon(&self) {
         let mut queue = self.queue.lock();
         queue.is_over = true;
         queue.front = Parts::default();
@@ -444,8 +443,8 @@ impl Link {
         self.has_moved.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether the transfer of a tree has made progress since the last call.
-    pub(crate) fn has_moved(&self) -> bool {
+    /// Resets the mark of [`Link::moved`]. Returns whether it was set.
+    pub(crate) fn take_progress(&self) -> bool {
         self.has_moved.swap(false, Ordering::Relaxed)
     }
 
@@ -573,7 +572,7 @@ fn end_capture(applied: &Applied, source: &TreeSource) {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
 

@@ -17,25 +17,25 @@ const NO_ZXID: i64 = -1;
 
 /// Consecutive packets in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Packets {
+pub(crate) struct Packets {
     count: u32,
     /// The last positive zxid in these packets, or 0 if none of them has one.
     last: i64,
 }
 
 impl Packets {
-    pub(super) const fn one(zxid: Zxid) -> Self {
+    pub(crate) const fn one(zxid: Zxid) -> Self {
         Self { count: 1, last: zxid.0 }
     }
 
     /// Describes an encoded packet, which begins with its type and its zxid.
-    pub(super) fn encoded(packet: &[u8]) -> Self {
+    pub(crate) fn encoded(packet: &[u8]) -> Self {
         let zxid = packet.get(4..).and_then(<[u8]>::first_chunk);
         Self::one(Zxid(zxid.map_or(0, |zxid| i64::from_be_bytes(*zxid))))
     }
 
     /// Adds the packets that follow these.
-    pub(super) const fn extend(&mut self, next: Self) {
+    pub(crate) const fn extend(&mut self, next: Self) {
         self.count = self.count.saturating_add(next.count);
         if next.last > 0 {
             self.last = next.last;
@@ -57,7 +57,7 @@ pub(crate) struct Traffic {
 }
 
 /// Counts the packets in a connection's queue, and the packets that have been sent.
-pub(super) struct Outgoing {
+pub(crate) struct Outgoing {
     waiting: u64,
     sent: u64,
     last_zxid: i64,
@@ -89,12 +89,12 @@ impl Default for Outgoing {
 
 impl Outgoing {
     /// Starts to measure the queue of a learner.
-    pub(super) fn measure(&mut self, queue: Option<Arc<LearnerQueue>>) {
+    pub(crate) fn measure(&mut self, queue: Option<Arc<LearnerQueue>>) {
         self.measured = queue;
     }
 
     /// Records that packets were added to the queue.
-    pub(super) fn queued(&mut self, packets: Packets) {
+    pub(crate) fn queued(&mut self, packets: Packets) {
         let count = u64::from(packets.count);
         self.waiting += count;
         self.unmarked += count;
@@ -105,12 +105,12 @@ impl Outgoing {
     }
 
     /// Records that the next packets in the queue, with a total size of `bytes`, are about to be written.
-    pub(super) fn begin(&mut self, bytes: usize, packets: Packets) {
+    pub(crate) fn begin(&mut self, bytes: usize, packets: Packets) {
         self.writing.push_back((bytes, packets));
     }
 
     /// Records that this many bytes have been written.
-    pub(super) fn wrote(&mut self, mut bytes: usize) {
+    pub(crate) fn wrote(&mut self, mut bytes: usize) {
         let before = self.waiting;
         while let Some((unsent, packets)) = self.writing.front_mut() {
             if *unsent > bytes {
@@ -151,20 +151,20 @@ impl Outgoing {
     }
 
     /// Records that the queue was emptied without sending the packets.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         self.waiting = 0;
         self.writing = VecDeque::new();
         self.marked = None;
     }
 
     /// Sets the numbers of sent packets to zero. Source: `LearnerHandler.resetObserverConnectionStats`.
-    pub(super) const fn reset(&mut self) {
+    pub(crate) const fn reset(&mut self) {
         self.sent = 0;
         self.last_zxid = NO_ZXID;
     }
 
     /// Returns these statistics, together with the given numbers of received packets.
-    pub(super) const fn traffic(&self, received: u64, requests: u64) -> Traffic {
+    pub(crate) const fn traffic(&self, received: u64, requests: u64) -> Traffic {
         Traffic {
             waiting: self.waiting,
             sent: self.sent,

@@ -14,11 +14,11 @@ use super::packets::Packets;
 /// Size above which a chunk is full, in bytes. A stalled link stores one [`Section`] for each chunk that it has not
 /// sent, so chunks should be much larger than a `Section`. They should also be much smaller than the limit for unsent
 /// bytes.
-pub(super) const CHUNK_BYTES: usize = 64 << 10;
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
 /// A stream of packets that several links share. The stream is stored in chunks. Each chunk is freed once no queue
 /// refers to it.
-pub(super) struct Broadcast {
+pub(crate) struct Broadcast {
     chunk: Arc<Chunk>,
     /// Encoded packets that have not been moved to the chunk yet. `open_at` is their offset in the chunk.
     open: BytesMut,
@@ -44,7 +44,7 @@ impl Drop for Chunk {
 }
 
 /// A range of consecutive packets in one chunk. The range is never empty.
-pub(super) struct Section {
+pub(crate) struct Section {
     chunk: Arc<Chunk>,
     range: Range<usize>,
     packets: Packets,
@@ -66,14 +66,14 @@ impl Default for Broadcast {
 impl Broadcast {
     /// Returns the number of bytes that at least one link still has to send. The result may be up to one chunk too
     /// large.
-    pub(super) fn held(&self) -> usize {
+    pub(crate) fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
 
     /// Adds a packet to `section`. If the packet does not directly follow this section, a new section is started, and
     /// the previous section is returned. A packet that equals the last one is not encoded again. Call
     /// [`Broadcast::seal`] before reading a section.
-    pub(super) fn append(
+    pub(crate) fn append(
         &mut self,
         message: &LeaderMessage<Bytes>,
         zxid: Zxid,
@@ -116,7 +116,7 @@ impl Broadcast {
     }
 
     /// Makes all appended packets readable.
-    pub(super) fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         if self.open.is_empty() {
             return;
         }
@@ -137,27 +137,27 @@ impl Chunk {
 }
 
 impl Section {
-    pub(super) const fn len(&self) -> usize {
+    pub(crate) const fn len(&self) -> usize {
         self.range.end - self.range.start
     }
 
-    pub(super) const fn packets(&self) -> Packets {
+    pub(crate) const fn packets(&self) -> Packets {
         self.packets
     }
 
     /// Returns whether `next` starts where this section ends, in the same chunk.
-    pub(super) fn is_right_before(&self, next: &Self) -> bool {
+    pub(crate) fn is_right_before(&self, next: &Self) -> bool {
         self.range.end == next.range.start && Arc::ptr_eq(&self.chunk, &next.chunk)
     }
 
     /// Extends this section to the end of `next`, which must directly follow it.
-    pub(super) const fn extend(&mut self, next: &Self) {
+    pub(crate) const fn extend(&mut self, next: &Self) {
         self.range.end = next.range.end;
         self.packets.extend(next.packets);
     }
 
     /// Appends the bytes of this section to `out` without copying them.
-    pub(super) fn read(&self, out: &mut impl Extend<Bytes>) {
+    pub(crate) fn read(&self, out: &mut impl Extend<Bytes>) {
         let parts = self.chunk.parts.lock();
         let first = parts.partition_point(|(end, _)| *end <= self.range.start);
         let wanted = parts[first..].iter().map_while(|(end, part)| {

@@ -50,7 +50,7 @@ impl Default for Names {
 }
 
 impl Names {
-    pub(super) fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
         Self {
             look_up: Box::new(look_up),
             known: watch::Sender::default(),
@@ -80,7 +80,7 @@ impl Names {
     }
 
     /// Resolves host names on the current thread, without a time limit.
-    pub(super) fn find_now(&self, places: &[HostPort]) -> Vec<Place> {
+    pub(crate) fn find_now(&self, places: &[HostPort]) -> Vec<Place> {
         for place in places.iter().filter(|place| literal(place).is_none()) {
             self.learn(&place.host, (self.look_up)(&place.host));
         }

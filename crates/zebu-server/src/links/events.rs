@@ -9,7 +9,7 @@ use zebu_store::SnapshotWriter;
 use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogPart};
 
-use super::election_port::ElectionEvent;
+use super::election_event::ElectionEvent;
 use super::link::{Link, Unhandled};
 
 /// Events from other servers and from the tasks that connect to them. Ports and connections are numbered, so that late

@@ -107,7 +107,7 @@ impl LeaderStats {
     }
 
     /// Updates the statistics about learners. `links` are their connections, and `own` is the id of this server.
-    pub(super) fn publish(&self, peer: &Peer, links: &[&Arc<Link>], own: Sid, pending_syncs: usize) {
+    pub(crate) fn publish(&self, peer: &Peer, links: &[&Arc<Link>], own: Sid, pending_syncs: usize) {
         if let Some(observers) = peer.as_observer_master() {
             self.publish_observers(links, &observers.synced().collect());
             let count = observers.synced().count() as u64;

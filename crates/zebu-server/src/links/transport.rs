@@ -16,7 +16,7 @@ use zebu_tls::TlsStream;
 const FINISHING_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to another server, after any required TLS handshake.
-pub(super) enum Transport {
+pub(crate) enum Transport {
     Plain(TcpStream),
     Tls(Box<TlsStream<ReadAhead>>),
 }
@@ -27,7 +27,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the process has reached its limit of open file descriptors.
-    pub(super) fn duplicate(&self) -> io::Result<Option<StdTcpStream>> {
+    pub(crate) fn duplicate(&self) -> io::Result<Option<StdTcpStream>> {
         match self {
             Self::Plain(socket) => Ok(Some(SockRef::from(socket).try_clone()?.into())),
             Self::Tls(_) => Ok(None),
@@ -38,7 +38,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the other end has aborted the TLS connection.
-    pub(super) async fn finish(self) -> io::Result<()> {
+    pub(crate) async fn finish(self) -> io::Result<()> {
         match self {
             // Closing the socket is safe: the kernel would reset the connection only if there were unread data, and the
             // other end sends nothing before it has received the message.
@@ -54,7 +54,7 @@ impl Transport {
 ///
 /// # Errors
 /// If the other end has sent invalid data or a TLS alert.
-pub(super) async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+pub(crate) async fn finish(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     let finishing = async {
         stream.shutdown().await?;
         while stream.read(&mut [0; 512]).await? > 0 {}
@@ -118,13 +118,13 @@ impl AsyncWrite for Transport {
 }
 
 /// A socket from which some bytes have already been read. These bytes are returned first when the socket is read again.
-pub(super) struct ReadAhead {
+pub(crate) struct ReadAhead {
     ahead: Bytes,
     socket: TcpStream,
 }
 
 impl ReadAhead {
-    pub(super) fn new(ahead: Vec<u8>, socket: TcpStream) -> Self {
+    pub(crate) fn new(ahead: Vec<u8>, socket: TcpStream) -> Self {
         Self {
             ahead: ahead.into(),
             socket,

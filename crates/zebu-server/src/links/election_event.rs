@@ -26,7 +26,7 @@ pub(crate) enum ElectionEvent {
 
 /// A received [`Notification`] that owns its data.
 ///
-/// At most [`UNHANDLED_MAX`](super::peer::UNHANDLED_MAX) of these values exist for each peer. At this limit, the port stops
+/// Only a limited number of these values exist for each peer. At this limit, the election port stops
 /// reading from the peer until one of them is dropped.
 #[derive(Debug)]
 pub(crate) struct Received {
@@ -50,7 +50,7 @@ pub(crate) struct Received {
 }
 
 impl Received {
-    pub(super) fn new(notification: &Notification<'_>, room: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(notification: &Notification<'_>, room: OwnedSemaphorePermit) -> Self {
         Self {
             state: notification.state,
             leader: notification.leader,

@@ -76,7 +76,7 @@ impl Display for Address {
 }
 
 /// A time in the format of `java.util.Date` in UTC: `Mon Nov 23 15:48:06 UTC 2026`.
-pub(super) struct Date(pub(super) WallMillis);
+pub(crate) struct Date(pub(crate) WallMillis);
 
 impl Display for Date {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {

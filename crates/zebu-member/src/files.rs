@@ -1,0 +1,57 @@
+//! Changes of the history on disk other than appending to the log: truncation, a leader's tree, and snapshots.
+
+use zebu_node::{Host, Stopped};
+use zebu_proto::Zxid;
+use zebu_zab::RecentHistory;
+
+use crate::member::Member;
+use crate::outside::Outside;
+
+impl<O: Outside> Member<O> {
+    /// Returns whether the disk will contain the whole state of the tree once all logged transactions are durable. If
+    /// not, unfinished snapshots must be abandoned.
+    pub const fn has_complete_log(&self) -> bool {
+        self.node.is_from_disk() && !self.is_disk_behind
+    }
+
+    /// Returns whether a snapshot may begin. A server that may have lost its data takes none: after a restart, its data
+    /// would look complete, and the server would vote.
+    pub const fn may_snapshot(&self) -> bool {
+        self.has_complete_log() && self.peer.is_trusted()
+    }
+
+    /// Reads the history from disk again, and continues from there. If `truncate_after` is given, first removes the
+    /// later transactions from the log. Returns the end of the history.
+    pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
+        out.release_files();
+        if let Some(last) = truncate_after {
+            out.truncate_log(last)?;
+        }
+        let recent = out.reload()?;
+        let last = recent.last();
+        if self.is_disk_behind {
+            // Transactions that were only in memory are lost. Read the epoch of the remaining history from disk.
+            let epoch = out.load_current_epoch(last)?;
+            self.peer.history_is_of(epoch);
+        }
+        let node = &mut self.node;
+        out.host().read(|replica, _| node.replaced(replica, false));
+        self.continue_log(out, last);
+        Ok(recent)
+    }
+
+    /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
+    pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
+        out.release_files();
+        out.install_tree(received)?;
+        self.continue_log(out, last);
+        Ok(())
+    }
+
+    /// Records that the tree and the files have the same history again, which ends with `last`.
+    fn continue_log(&mut self, out: &mut O, last: Zxid) {
+        out.resume_files(last);
+        self.node.log_ends_with(last);
+        self.is_disk_behind = false;
+    }
+}

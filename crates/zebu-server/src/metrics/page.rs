@@ -1,0 +1,233 @@
+//! Writes metrics in the text format of Prometheus, or in OpenMetrics.
+
+use std::collections::BTreeSet;
+use std::fmt::{Display, Write};
+
+use super::table::{Metric, Number, Source, Unit};
+use super::view::{Figures, Histogram, SHARES, View};
+use crate::config::MetricNames;
+
+/// Format and contents of the page that a collector has requested.
+#[derive(Debug, Default)]
+pub(crate) struct Wanted {
+    pub(crate) names: MetricNames,
+    /// Whether to use the OpenMetrics format instead of the text format of Prometheus. OpenMetrics requires the names
+    /// of release 3.10.
+    pub(crate) is_open: bool,
+    /// The samples to show; all if empty.
+    pub(crate) only: BTreeSet<String>,
+    /// Whether to add the metrics of the process, some of them under the names that are usual for a Java process.
+    pub(crate) with_process: bool,
+}
+
+/// A label of a sample: its name and its value.
+pub(super) type Label<'a> = (&'static str, &'a str);
+
+/// Name of the label whose value is a top-level node or a server id.
+const KEY: &str = "key";
+
+/// Type of a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Gauge,
+    Counter,
+    Summary,
+    Histogram,
+}
+
+/// The page as far as it is written.
+pub(super) struct Page<'a> {
+    pub(super) text: String,
+    pub(super) wanted: &'a Wanted,
+}
+
+impl Page<'_> {
+    pub(super) fn row(&mut self, row: &Metric, view: &View<'_>) {
+        let help = help(row);
+        match row.source {
+            Source::Gauge(read) => {
+                if let Some(number) = read(view) {
+                    self.add(row.name, Kind::Gauge, &help, |samples| samples.put("", &[], number));
+                }
+            }
+            Source::GaugeBy(read) => self.numbers_by(row.name, Kind::Gauge, &help, &read(view)),
+            Source::Counter(read) => self.add(row.name, Kind::Counter, &help, |samples| {
+                samples.put("", &[], Number::from(read(view)));
+            }),
+            Source::CounterBy(read) => self.numbers_by(row.name, Kind::Counter, &help, &read(view)),
+            Source::Summary(read) => self.add(row.name, Kind::Summary, &help, |samples| {
+                samples.figures(&read(view), &[0], None);
+            }),
+            Source::Detailed(read) => {
+                let shares = self.shares();
+                self.add(row.name, Kind::Summary, &help, |samples| {
+                    samples.figures(&read(view), &shares, None);
+                });
+            }
+            Source::DetailedBy(read) => {
+                let shares = self.shares();
+                self.add(row.name, Kind::Summary, &help, |samples| {
+                    for (label, figures) in read(view) {
+                        samples.figures(&figures, &shares, Some(&label));
+                    }
+                });
+            }
+            Source::SummaryBy(read) => self.add(row.name, Kind::Summary, &help, |samples| {
+                for (label, figures) in read(view) {
+                    samples.figures(&figures, &[0], Some(&label));
+                }
+            }),
+            Source::Histogram(read) => self.add(row.name, Kind::Histogram, &help, |samples| {
+                samples.histogram(&read(view));
+            }),
+        }
+    }
+
+    /// Adds a metric with one sample for each label.
+    fn numbers_by(&mut self, name: &str, kind: Kind, help: &str, numbers: &[(String, Number)]) {
+        self.add(name, kind, help, |samples| {
+            for (label, number) in numbers {
+                samples.put("", &[(KEY, label)], number);
+            }
+        });
+    }
+
+    /// Returns the indexes in [`SHARES`] of the quantiles that a detailed summary reports.
+    const fn shares(&self) -> [usize; 3] {
+        match self.wanted.names {
+            MetricNames::Release39 => [0, 1, 3],
+            MetricNames::Release310 => [0, 2, 3],
+        }
+    }
+
+    /// Adds a metric with its description and samples. Adds nothing if the collector has not requested any of the
+    /// samples.
+    pub(super) fn add(&mut self, name: &str, kind: Kind, help: &str, add: impl FnOnce(&mut Samples<'_>)) {
+        let has_total = kind == Kind::Counter && self.wanted.names == MetricNames::Release310;
+        let base = if has_total {
+            name.strip_suffix("_total").unwrap_or(name)
+        } else {
+            name
+        };
+        let mut samples = Samples {
+            text: String::new(),
+            base,
+            ending: if has_total { "_total" } else { "" },
+            only: &self.wanted.only,
+        };
+        add(&mut samples);
+        let samples = samples.text;
+        if samples.is_empty() && !self.wanted.only.is_empty() {
+            return;
+        }
+        // In the text format, the suffix `_total` belongs to the name of the counter. In OpenMetrics, it belongs only
+        // to the name of the sample.
+        let ending = if has_total && !self.wanted.is_open {
+            "_total"
+        } else {
+            ""
+        };
+        let kind = match kind {
+            Kind::Gauge => "gauge",
+            Kind::Counter => "counter",
+            Kind::Summary => "summary",
+            Kind::Histogram => "histogram",
+        };
+        let help = escaped(help, self.wanted.is_open);
+        let _ = write!(
+            self.text,
+            "# HELP {base}{ending} {help}\n# TYPE {base}{ending} {kind}\n{samples}"
+        );
+    }
+}
+
+/// The samples of one value.
+pub(super) struct Samples<'a> {
+    text: String,
+    base: &'a str,
+    ending: &'static str,
+    only: &'a BTreeSet<String>,
+}
+
+impl Samples<'_> {
+    /// Adds a sample. `part` is the suffix of its name, such as `_sum`.
+    pub(super) fn put(&mut self, part: &str, labels: &[Label<'_>], value: impl Display) {
+        let name = format!("{}{part}{}", self.base, self.ending);
+        if !self.only.is_empty() && !self.only.contains(&name) {
+            return;
+        }
+        self.text.push_str(&name);
+        for (at, (label, text)) in labels.iter().enumerate() {
+            let before = if at == 0 { '{' } else { ',' };
+            let _ = write!(self.text, "{before}{label}=\"{}\"", escaped(text, true));
+        }
+        let end = if labels.is_empty() { "" } else { "}" };
+        let _ = writeln!(self.text, "{end} {value}");
+    }
+
+    /// Adds the samples of a summary. `shares` contains indexes in [`SHARES`]. As in Java, the quantiles cover only the
+    /// last few minutes, and are `NaN` if nothing was measured in that time. The sum and the count cover the whole
+    /// time.
+    fn figures(&mut self, figures: &Figures, shares: &[usize], label: Option<&str>) {
+        let reading = &figures.reading;
+        let labels: Vec<Label<'_>> = label.map(|label| (KEY, label)).into_iter().collect();
+        for place in shares {
+            let share = SHARES[*place].to_string();
+            let labels = [&labels[..], &[("quantile", &share)]].concat();
+            match figures.recent_quantiles {
+                Some(quantiles) => self.put("", &labels, quantiles[*place]),
+                None => self.put("", &labels, "NaN"),
+            }
+        }
+        self.put("_count", &labels, reading.count);
+        self.put("_sum", &labels, reading.total);
+    }
+
+    fn histogram(&mut self, histogram: &Histogram) {
+        for (limit, count) in &histogram.below {
+            self.put("_bucket", &[("le", &limit.to_string())], count);
+        }
+        self.put("_bucket", &[("le", "+Inf")], histogram.count);
+        self.put("_sum", &[], histogram.sum_seconds);
+        self.put("_count", &[], histogram.count);
+    }
+}
+
+impl Display for Number {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Whole(number) => number.fmt(f),
+            Self::Decimal(number) => number.fmt(f),
+        }
+    }
+}
+
+fn help(row: &Metric) -> String {
+    let unit = match row.unit {
+        Unit::Count | Unit::Share => "",
+        Unit::Ms => ", in milliseconds",
+        Unit::Us => ", in microseconds",
+        Unit::Seconds => ", in seconds",
+        Unit::Bytes => ", in bytes",
+    };
+    match row.is_unused {
+        true => format!("Always 0. {}", row.meaning),
+        false => format!("{}{unit}", row.meaning),
+    }
+}
+
+/// Escapes line breaks and backslashes, and also quotation marks if `has_quotes` is set. The format has no escape
+/// sequences for other control characters, so they are replaced.
+fn escaped(text: &str, has_quotes: bool) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '\\' => escaped.push_str("\\\\"),
+            '\n' => escaped.push_str("\\n"),
+            '"' if has_quotes => escaped.push_str("\\\""),
+            c if c.is_control() => escaped.push(char::REPLACEMENT_CHARACTER),
+            c => escaped.push(c),
+        }
+    }
+    escaped
+}

@@ -1,0 +1,55 @@
+//! The thread that measures the free space on the disks of a server.
+
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
+use std::thread::JoinHandle;
+
+use crate::events::NodeEvent;
+use crate::shared::Shared;
+use crate::thread::guarded;
+
+/// The thread that measures the free space. Dropping the value stops the thread.
+pub(crate) struct RoomThread {
+    stop: Option<SyncSender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl RoomThread {
+    /// Measures the free space once, and then starts the thread. Returns `None` if there is no reserve.
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
+        if !shared.disk_room.is_measured() {
+            return Ok(None);
+        }
+        let mut pause = shared.disk_room.measure_disks();
+        let (stop, stopped) = sync_channel(0);
+        let of_thread = shared.clone();
+        let thread = guarded(shared, "zebu-room", move || {
+            let shared = of_thread;
+            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
+                let was_low = shared.disk_room.is_low();
+                pause = shared.disk_room.measure_disks();
+                if shared.disk_room.is_low() != was_low {
+                    // Wake the node thread, which checks the result after each batch of events.
+                    shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
+                }
+            }
+        })?;
+        Ok(Some(Self {
+            stop: Some(stop),
+            thread: Some(thread),
+        }))
+    }
+}
+
+impl Drop for RoomThread {
+    fn drop(&mut self) {
+        self.stop = None;
+        if let Some(thread) = self.thread.take() {
+            // Ignore a panic in the thread, because `guarded` has already reported it.
+            let _ = thread.join();
+        }
+    }
+}

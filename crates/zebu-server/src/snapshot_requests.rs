@@ -1,0 +1,49 @@
+//! Passes requests for snapshots from the admin port to the node thread.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use zebu_store::SnapshotFile;
+
+/// Receives the snapshot file, or the reason why there is no file.
+pub(crate) type Asker = oneshot::Sender<Result<SnapshotFile, String>>;
+
+/// A request for a snapshot.
+pub(crate) struct Request {
+    pub(crate) asker: Asker,
+    /// Signals that the snapshot has begun.
+    pub(crate) begun: oneshot::Sender<()>,
+}
+
+/// Requests for snapshots that the node thread has not handled yet.
+#[derive(Default)]
+pub(crate) struct SnapshotRequests {
+    waiting: Mutex<Vec<Request>>,
+    /// Whether `waiting` may contain requests. If not, the node thread does not lock `waiting`.
+    is_any: AtomicBool,
+}
+
+impl SnapshotRequests {
+    pub(crate) fn add(&self, request: Request) {
+        self.waiting.lock().push(request);
+        self.is_any.store(true, Ordering::Release);
+    }
+
+    /// Returns whether requests may be waiting.
+    pub(crate) fn is_any(&self) -> bool {
+        self.is_any.load(Ordering::Acquire)
+    }
+
+    /// Removes and returns a request whose sender is still waiting for the snapshot.
+    pub(crate) fn take(&self) -> Option<Request> {
+        if !self.is_any() {
+            return None;
+        }
+        let mut waiting = self.waiting.lock();
+        waiting.retain(|request| !request.begun.is_closed());
+        let request = waiting.pop();
+        self.is_any.store(!waiting.is_empty(), Ordering::Release);
+        request
+    }
+}

@@ -1,0 +1,43 @@
+//! Decides where the log continues in a new file.
+
+use zebu_proto::Zxid;
+
+/// The points at which the log must continue in a new file: one after each snapshot, so that old files can be deleted.
+///
+/// A server with a slow disk still has to log transactions that a snapshot already contains. They belong in the old
+/// file. If a new file began with one of them, the store would assume that the snapshot replaces the whole file, and
+/// would not notice at the next start if the file were missing.
+#[derive(Debug, Default)]
+pub struct LogRolls {
+    /// The last transaction of each snapshot that the log has not passed yet.
+    after: Vec<Zxid>,
+}
+
+impl LogRolls {
+    /// Records that a snapshot has begun whose last transaction is `last`.
+    pub fn add_snapshot(&mut self, last: Zxid) {
+        self.after.push(last);
+    }
+
+    /// Forgets the snapshots that end before `next`, the next transaction to log. Returns whether there were any; the
+    /// caller must then call [`LogWriter::roll`](crate::LogWriter::roll).
+    pub fn take_due(&mut self, next: Zxid) -> bool {
+        let count = self.after.len();
+        self.after.retain(|last| *last >= next);
+        self.after.len() < count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_rolls_once_after_the_end_of_each_snapshot() {
+        let mut rolls = LogRolls::default();
+        rolls.add_snapshot(Zxid(3));
+        rolls.add_snapshot(Zxid(5));
+        let due: Vec<i64> = (1..9).filter(|next| rolls.take_due(Zxid(*next))).collect();
+        assert_eq!(due, [4, 6]);
+    }
+}
