@@ -19,6 +19,8 @@ const OP_SET_WATCHES: i32 = 101;
 const WATCHES_PER_REQUEST: u64 = 20_000;
 /// Number of threads that open sessions.
 const OPENERS: u64 = 8;
+/// Number of bytes of a list of children to read from one connection before it is the next one's turn.
+const READ_BYTES: usize = 256 << 10;
 /// The znode that the bystander reads and writes.
 const KEY: &str = "/bystander";
 
@@ -186,11 +188,8 @@ impl Work {
                 let sessions: Result<Vec<_>, _> = (0..*clients).map(|_| Session::open(server)).collect();
                 has_begun.store(true, Ordering::Release);
                 let start = Instant::now();
-                thread::scope(|scope| {
-                    let listing = |session: Session| move || list(session, path);
-                    let readers: Vec<_> = sessions?.into_iter().map(|one| scope.spawn(listing(one))).collect();
-                    readers.into_iter().try_for_each(joined)
-                })?;
+                let streams = sessions?.into_iter().map(|session| session.into_parts().0).collect();
+                list(streams, path).map_err(|source| BenchError::Connect { server, source })?;
                 Ok(start.elapsed())
             }
         }
@@ -207,26 +206,34 @@ fn watches(xid: i32, numbers: std::ops::Range<u64>) -> Vec<u8> {
     frame.int(0).finish()
 }
 
-/// Lists the children of a znode. Accepts a reply of any length.
-fn list(session: Session, path: &str) -> Result<(), BenchError> {
-    let (stream, server, ..) = session.into_parts();
-    read_list(stream, path).map_err(|source| BenchError::Connect { server, source })
-}
-
-fn read_list(mut stream: impl Read + Write, path: &str) -> io::Result<()> {
+/// Lists the children of a znode on all connections at the same time. Accepts replies of any length.
+///
+/// One thread reads the replies in turn. With a thread for each, the bystander and the server would mostly wait for a
+/// processor.
+fn list(mut streams: Vec<impl Read + Write>, path: &str) -> io::Result<()> {
     let request = Frame::request(1, OP_GET_CHILDREN).buffer(path.as_bytes()).boolean(true);
-    stream.write_all(&request.finish())?;
-    let mut length = [0; wire::LENGTH_BYTES];
-    stream.read_exact(&mut length)?;
-    let length = u64::from(u32::from_be_bytes(length));
-    let read = io::copy(&mut stream.take(length), &mut io::sink())?;
-    if read == length && length > wire::REPLY_HEADER_BYTES as u64 {
-        return Ok(());
+    let request = request.finish();
+    streams.iter_mut().try_for_each(|stream| stream.write_all(&request))?;
+    let mut replies = Vec::new();
+    for mut stream in streams {
+        let mut length = [0; wire::LENGTH_BYTES];
+        stream.read_exact(&mut length)?;
+        let length = u32::from_be_bytes(length) as usize;
+        if length <= wire::REPLY_HEADER_BYTES {
+            return Err(io::Error::other("the server refuses to list the children"));
+        }
+        replies.push((stream, length));
     }
-    Err(io::Error::new(
-        io::ErrorKind::InvalidData,
-        "the list of children is incomplete",
-    ))
+    let mut buffer = vec![0; READ_BYTES];
+    while !replies.is_empty() {
+        for (stream, left) in &mut replies {
+            let count = READ_BYTES.min(*left);
+            stream.read_exact(&mut buffer[..count])?;
+            *left -= count;
+        }
+        replies.retain(|(_, left)| *left > 0);
+    }
+    Ok(())
 }
 
 #[cfg(test)]
