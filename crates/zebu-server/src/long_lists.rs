@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Number of the tree's node slots that are examined each time the applied state is locked. This takes about a
-/// millisecond.
-const PORTION: usize = 400_000;
+/// Number of the tree's node slots that are examined each time the applied state is locked. This takes a few hundred
+/// microseconds. Another client of the same thread waits for one portion per connection that reads a list.
+const PORTION: usize = 64_000;
 /// How long a list of children is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
 
