@@ -16,6 +16,9 @@ use super::packets::Packets;
 /// bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
+/// Maximum number of parts that a full chunk keeps apart.
+const PARTS_KEPT_MAX: usize = 16;
+
 /// A stream of packets that several links share. The stream is stored in chunks. Each chunk is freed once no queue
 /// refers to it.
 pub(crate) struct Broadcast {
@@ -102,6 +105,7 @@ impl Broadcast {
     fn encode(&mut self, message: &LeaderMessage<Bytes>, kind: PacketType, zxid: Zxid) -> Range<usize> {
         if self.open_at + self.open.len() >= CHUNK_BYTES {
             self.seal();
+            self.chunk.compact();
             self.chunk = Chunk::new(&self.held);
             self.open_at = 0;
         }
@@ -133,6 +137,18 @@ impl Chunk {
             parts: Mutex::default(),
             held: held.clone(),
         })
+    }
+
+    /// Joins the parts of a full chunk if there are many. Each flush adds a part. Under a steady load, the list of parts
+    /// and the unused ends of their buffers would need about a third as much memory as the packets themselves, for as
+    /// long as a stalled link keeps the chunk.
+    fn compact(&self) {
+        let mut parts = self.parts.lock();
+        if parts.len() > PARTS_KEPT_MAX {
+            let slices: Vec<&[u8]> = parts.iter().map(|(_, part)| &part[..]).collect();
+            let joined = Bytes::from(slices.concat());
+            *parts = vec![(joined.len(), joined)];
+        }
     }
 }
 
@@ -176,5 +192,28 @@ struct Appended<'a>(&'a mut BytesMut);
 impl zebu_proto::jute::Write for Appended<'_> {
     fn put(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn full_chunk_of_many_flushes_is_one_buffer_with_the_same_bytes() {
+        let mut broadcast = Broadcast::default();
+        let (mut section, mut expected) = (None, Vec::new());
+        let full = (1..).map(Zxid).find_map(|zxid| {
+            let message = LeaderMessage::Commit { zxid };
+            let full = broadcast.append(&message, zxid, &mut section);
+            broadcast.seal();
+            if full.is_none() {
+                message.encode(&mut expected);
+            }
+            full
+        });
+        let mut parts: Vec<Bytes> = Vec::new();
+        full.unwrap().read(&mut parts);
+        assert_eq!(parts, [expected]);
     }
 }
