@@ -50,13 +50,13 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
             install::install(context, &needs)
         }));
     }
-    for group in chosen.chunk_by(|one, next| one.machine.is_shared() && next.machine.is_shared()) {
+    for group in groups(&chosen) {
         let before = reports.len();
         let printing = match group {
             [_] => Printing::AtOnce,
             _ => Printing::AtTheEnd,
         };
-        reports.extend(side_by_side(SIDE_BY_SIDE, group, |index, step| {
+        let run = |index: usize, step: &&Step| {
             let position = before + index + 1;
             let progress = Progress::start_on(&screen, printing, position, total, step.name, step.what);
             run_one(workspace, step.name, &progress, |context| {
@@ -65,10 +65,30 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
                 }
                 (step.run)(context)
             })
-        }));
+        };
+        // Steps in spare time have a thread of their own, so that they do not take the place of another step.
+        let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
+        let parts = [(0, &group[..spare]), (spare, &group[spare..])];
+        let done = side_by_side(parts.len(), &parts, |_, (first, steps)| {
+            side_by_side(SIDE_BY_SIDE, steps, |index, step| run(first + index, step))
+        });
+        reports.extend(done.into_iter().flatten());
     }
     println!("\n{}{}", report::failures(&reports), report::table(&reports).trim_end());
     Ok(reports.iter().all(StepReport::passed))
+}
+
+/// Divides the selected steps into groups whose steps run at the same time. A step in spare time joins only its direct
+/// successor in the list of all steps, because a later step may need its result.
+fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
+    chosen.chunk_by(|one, next| {
+        let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;
+        match (one.machine, next.machine) {
+            (Machine::Spare(_), _) => steps::STEPS.windows(2).any(are_neighbours),
+            (Machine::Shared(_), Machine::Shared(_)) => true,
+            (Machine::Alone(_) | Machine::Shared(_), _) => false,
+        }
+    })
 }
 
 /// Calls `run` with the index and the value of each element of `steps`, on `at_once` threads. Starts the steps in
@@ -182,6 +202,7 @@ pub fn list() {
         match step.machine {
             Machine::Alone(reason) => println!("{:20}   runs alone: {reason}", ""),
             Machine::Shared(reason) => println!("{:20}   can run beside others: {reason}", ""),
+            Machine::Spare(reason) => println!("{:20}   runs beside the next step: {reason}", ""),
         }
         for need in step.needs {
             println!("{:20}   needs {}", "", need.what());
@@ -294,5 +315,16 @@ mod tests {
             result
         });
         assert_eq!(results, ["0 first", "1 second"]);
+    }
+
+    #[test]
+    fn release_build_is_complete_before_a_step_that_uses_it() {
+        let sizes = |names: [&str; 2]| -> Vec<usize> {
+            let chosen = choose(&names.map(str::to_owned)).unwrap();
+            groups(&chosen).map(<[_]>::len).collect()
+        };
+        assert_eq!(sizes(["release", "unit"]), [2]);
+        assert_eq!(sizes(["release", "servers"]), [1, 1]);
+        assert_eq!(sizes(["release", "kazoo"]), [1, 1]);
     }
 }

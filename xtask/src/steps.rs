@@ -35,13 +35,8 @@ pub enum Machine {
     /// Other steps of this kind can run at the same time, because they mostly wait and their results do not depend on
     /// timing.
     Shared(&'static str),
-}
-
-impl Machine {
-    /// Returns whether another step can run at the same time.
-    pub const fn is_shared(self) -> bool {
-        matches!(self, Self::Shared(_))
-    }
+    /// The step only compiles. It runs beside the next step, at the lowest priority.
+    Spare(&'static str),
 }
 
 /// Every step, in the order of the run.
@@ -54,24 +49,11 @@ pub const STEPS: &[Step] = &[
         run: |context| cargo(context, &["fmt", "--all", "--check"]),
     },
     Step {
-        name: "lint",
-        what: "clippy finds nothing in any target",
-        needs: &[Need::Clippy],
-        machine: Machine::Alone("the compiler keeps all cores busy"),
-        run: |context| {
-            cargo(
-                context,
-                &[
-                    "clippy",
-                    "--workspace",
-                    "--all-targets",
-                    "--locked",
-                    "--",
-                    "-D",
-                    "warnings",
-                ],
-            )
-        },
+        name: "release",
+        what: "the release build of zebu",
+        needs: &[],
+        machine: Machine::Spare("the tests of the crates leave the cores idle for minutes"),
+        run: |context| cargo_in_spare_time(context, &["build", "--release", "--locked", "--package", "zebu-cli"]),
     },
     Step {
         name: "unit",
@@ -79,13 +61,6 @@ pub const STEPS: &[Step] = &[
         needs: &[],
         machine: Machine::Alone("the compiler and the tests keep all cores busy"),
         run: |context| cargo_test(context, &["test", "--workspace", "--locked", "--no-fail-fast"]),
-    },
-    Step {
-        name: "release",
-        what: "the release build of zebu",
-        needs: &[],
-        machine: Machine::Alone("the compiler keeps all cores busy"),
-        run: |context| cargo(context, &["build", "--release", "--locked", "--package", "zebu-cli"]),
     },
     Step {
         name: "servers",
@@ -226,6 +201,26 @@ pub const STEPS: &[Step] = &[
         run: migration::reconfiguration::step,
     },
     Step {
+        name: "lint",
+        what: "clippy finds nothing in any target",
+        needs: &[Need::Clippy],
+        machine: Machine::Spare("the last steps mostly wait"),
+        run: |context| {
+            cargo_in_spare_time(
+                context,
+                &[
+                    "clippy",
+                    "--workspace",
+                    "--all-targets",
+                    "--locked",
+                    "--",
+                    "-D",
+                    "warnings",
+                ],
+            )
+        },
+    },
+    Step {
         name: "java-clients",
         what: "the tests of the Java client and of Curator pass on zebu wherever they pass on Java 3.9",
         needs: &[Need::Java, Need::MavenZooKeeper, Need::JavaClientTests, Need::Iproute2],
@@ -258,6 +253,12 @@ pub const STEPS: &[Step] = &[
 /// Runs cargo with `arguments`. Success counts as one passed check.
 fn cargo(context: &Context, arguments: &[&str]) -> Result<Tally> {
     context.run(Command::new(env!("CARGO")).args(arguments))?;
+    Ok(Tally::ONE_PASSED)
+}
+
+/// Like [`cargo`], but uses only processor time that other steps do not need.
+fn cargo_in_spare_time(context: &Context, arguments: &[&str]) -> Result<Tally> {
+    context.run(Command::new("nice").args(["-n", "19", env!("CARGO")]).args(arguments))?;
     Ok(Tally::ONE_PASSED)
 }
 
