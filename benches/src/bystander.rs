@@ -1,6 +1,6 @@
 //! Measures how long one client waits for replies while other clients cause a lot of work on the server.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use crate::BenchError;
 use crate::session::Session;
+use crate::tls::{Channel, Stream};
 use crate::wire::{self, Frame, Shape, Template};
 
 const OP_GET_CHILDREN: i32 = 8;
@@ -21,6 +22,8 @@ const WATCHES_PER_REQUEST: u64 = 20_000;
 const OPENERS: u64 = 8;
 /// Number of bytes of a list of children to read from one connection before it is the next one's turn.
 const READ_BYTES: usize = 256 << 10;
+/// Time limit for receiving all lists of children.
+const LISTS_WITHIN: Duration = Duration::from_secs(120);
 /// The znode that the bystander reads and writes.
 const KEY: &str = "/bystander";
 
@@ -210,30 +213,66 @@ fn watches(xid: i32, numbers: std::ops::Range<u64>) -> Vec<u8> {
 ///
 /// One thread reads the replies in turn. With a thread for each, the bystander and the server would mostly wait for a
 /// processor.
-fn list(mut streams: Vec<impl Read + Write>, path: &str) -> io::Result<()> {
+fn list(streams: Vec<Stream>, path: &str) -> io::Result<()> {
     let request = Frame::request(1, OP_GET_CHILDREN).buffer(path.as_bytes()).boolean(true);
     let request = request.finish();
-    streams.iter_mut().try_for_each(|stream| stream.write_all(&request))?;
     let mut replies = Vec::new();
     for mut stream in streams {
-        let mut length = [0; wire::LENGTH_BYTES];
-        stream.read_exact(&mut length)?;
-        let length = u32::from_be_bytes(length) as usize;
-        if length <= wire::REPLY_HEADER_BYTES {
-            return Err(io::Error::other("the server refuses to list the children"));
-        }
-        replies.push((stream, length));
+        stream.write_all(&request)?;
+        replies.push(ListReply {
+            channel: Channel::new(stream)?,
+            length: Vec::new(),
+            received: 0,
+        });
     }
     let mut buffer = vec![0; READ_BYTES];
+    let deadline = Instant::now() + LISTS_WITHIN;
     while !replies.is_empty() {
-        for (stream, left) in &mut replies {
-            let count = READ_BYTES.min(*left);
-            stream.read_exact(&mut buffer[..count])?;
-            *left -= count;
+        // Never block on one connection: the server may hold back its reply until the others have been read.
+        let mut received = 0;
+        for reply in &mut replies {
+            received += reply.receive(&mut buffer)?;
         }
-        replies.retain(|(_, left)| *left > 0);
+        replies.retain(|reply| reply.expected() != Some(reply.received));
+        if Instant::now() > deadline {
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        if received == 0 {
+            thread::sleep(Duration::from_micros(200));
+        }
     }
     Ok(())
+}
+
+/// A list of children that is being received and discarded.
+struct ListReply {
+    channel: Channel,
+    /// The bytes of the length field that have arrived.
+    length: Vec<u8>,
+    received: usize,
+}
+
+impl ListReply {
+    /// Returns the size of the whole frame, once it is known.
+    fn expected(&self) -> Option<usize> {
+        let length = u32::from_be_bytes(*self.length.first_chunk()?);
+        Some(wire::LENGTH_BYTES + length as usize)
+    }
+
+    /// Reads from the socket once. Returns the number of bytes.
+    fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = match self.channel.read(buffer, &mut []) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
+            read => read?.bytes,
+        };
+        let missing = wire::LENGTH_BYTES - self.length.len();
+        self.length.extend(buffer[..count].iter().take(missing));
+        self.received += count;
+        if self.expected() == Some(wire::LENGTH_BYTES + wire::REPLY_HEADER_BYTES) {
+            return Err(io::Error::other("the server refuses to list the children"));
+        }
+        Ok(count)
+    }
 }
 
 #[cfg(test)]

@@ -318,7 +318,7 @@ impl Replies {
         let is_noted = std::mem::replace(&mut queue.is_noted, true);
         drop(queue);
         // Decrement the counter before reading `is_paused`. In the opposite order, a paused connection might never be
-        // woken (see `waits_for_answers`).
+        // woken (see `pause_if_in_flight`).
         conn.in_flight.fetch_sub(count, Ordering::SeqCst);
         if !is_noted {
             self.noted.push_back(conn);

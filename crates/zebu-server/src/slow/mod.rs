@@ -220,7 +220,7 @@ impl SlowRequests {
         !self.found.is_empty()
     }
 
-    /// Logs and exports the requests that [`SlowRequests::add`] has collected. Their replies were written to the
+    /// Logs and exports the requests that [`SlowRequests::observe`] has collected. Their replies were written to the
     /// sockets between the times `applied` and `replied`.
     #[cold]
     pub(crate) fn report(&mut self, applied: Millis, replied: Now) {
