@@ -5,7 +5,7 @@ use std::io::{self, BufRead, ErrorKind, Write};
 use rustls::Connection;
 use tokio_rustls::TlsStream;
 
-/// Maximum number of encrypted bytes that may wait for the socket: two records.
+/// Maximum number of encrypted bytes waiting to be written to the socket: two TLS records.
 const WAITING_BYTES_MAX: usize = 32 << 10;
 
 /// An established TLS connection whose owner reads and writes the socket.
@@ -81,12 +81,12 @@ impl Records {
         self.has_ended
     }
 
-    /// Encrypts the beginning of `plain`, and writes as many encrypted bytes as the socket accepts. Returns how many
-    /// bytes of `plain` were encrypted. [`Records::flush`] writes the remaining encrypted bytes.
+    /// Encrypts a prefix of `plain`, and writes as much ciphertext as the socket accepts. Returns how many bytes of
+    /// `plain` were consumed. [`Records::flush`] writes any remaining ciphertext.
     ///
     /// # Errors
-    /// Socket errors. [`ErrorKind::WouldBlock`] means that the socket has not accepted all earlier bytes yet, and that
-    /// no byte of `plain` has been encrypted.
+    /// Socket errors. [`ErrorKind::WouldBlock`] means that earlier output is still waiting for the socket, so none of
+    /// `plain` was consumed.
     pub fn send(&mut self, plain: &[u8], socket: &mut impl Write) -> io::Result<usize> {
         self.flush(socket)?;
         let taken = self.connection.writer().write(plain)?;

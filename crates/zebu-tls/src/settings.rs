@@ -7,9 +7,9 @@ use zebu_proto::Secret;
 /// TLS settings for one kind of port. [`TlsSettings::default`] returns Java ZooKeeper's defaults for `ssl.X`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// This side's private key and its certificates (`keyStore.*`). A server that accepts connections needs them.
+    /// The local private key and its certificates (`keyStore.*`). Required for accepting connections.
     pub key_store: Option<StoreFile>,
-    /// Certificates of the authorities that may issue certificates for peers (`trustStore.*`).
+    /// Certificates of the authorities trusted to issue peer certificates (`trustStore.*`).
     pub trust_store: Option<StoreFile>,
     /// Protocol versions to offer (`protocol`, `enabledProtocols`).
     pub versions: Versions,
@@ -17,12 +17,12 @@ pub struct TlsSettings {
     pub cipher_suites: Option<Vec<String>>,
     /// Whether a client has to present a certificate (`clientAuth`).
     pub client_auth: ClientAuth,
-    /// How to treat a peer whose certificate was issued for another name.
+    /// How to treat a peer whose certificate does not match its host name.
     pub host_names: HostNames,
     /// Whether to refuse revoked certificates, based on the revocation lists of their authorities (`crl`).
     pub crl: bool,
-    /// File with the revocation lists of all authorities (`crl.location`, which exists only in zebu). Without it, lists
-    /// are downloaded from the distribution points that certificates name.
+    /// File containing the revocation lists of all authorities (`crl.location`, specific to zebu). If unset, lists are
+    /// downloaded from the distribution points named in certificates.
     pub crl_file: Option<PathBuf>,
     /// Whether to ask OCSP responders about revoked certificates (`ocsp`).
     pub ocsp: bool,
@@ -82,22 +82,23 @@ pub enum ClientAuth {
     Need,
 }
 
-/// How to treat peers whose certificates were issued for another name.
+/// How to treat a peer whose certificate does not match its host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostNames {
-    /// Applies to certificates of servers that this side connects to (`hostnameVerification`).
+    /// Applies to the server's certificate on outgoing connections (`hostnameVerification`).
     pub of_servers: Mismatch,
-    /// Applies to the certificates of clients and servers that connect to this side (`clientHostnameVerification`).
+    /// Applies to the peer's certificate on incoming connections, from clients or other servers
+    /// (`clientHostnameVerification`).
     pub of_clients: Mismatch,
 }
 
-/// How to treat a certificate that was issued for another name.
+/// How to treat a certificate that does not match the peer's host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mismatch {
     /// Nothing: names are not compared.
     Ignored,
-    /// Accept the certificate, but log a warning. Java ZooKeeper does not check the names of servers by default, so
-    /// certificates with other names are common.
+    /// Accept the certificate, but log a warning. Mismatches are common, because Java ZooKeeper does not verify server
+    /// host names by default.
     Logged,
     /// Refuse the connection.
     Refused,

@@ -7,7 +7,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion, Tls12CipherSuite, v
 
 use crate::{TlsError, TlsSettings, Versions};
 
-/// All cipher suites of the library, without its limit on the number of records.
+/// All of the library's cipher suites, with the limit on records per connection removed.
 ///
 /// The library closes a TLS 1.2 connection with AES-GCM after 2^24 records, because TLS 1.2 cannot change the keys of a
 /// connection. Java and OpenSSL have no such limit, and a busy connection between servers would reach it within an
@@ -89,8 +89,7 @@ fn suite(name: &str) -> Option<SupportedCipherSuite> {
     SUITES.iter().find(|suite| java_name(suite) == name).copied()
 }
 
-/// Returns Java's name for a suite, which is the registered name. The library adds its own prefix to the suites of TLS
-/// 1.3.
+/// Returns the Java (IANA) name of a cipher suite. The library uses a different prefix for TLS 1.3 suites.
 fn java_name(suite: &SupportedCipherSuite) -> String {
     format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
 }

@@ -1,7 +1,6 @@
 //! Decides which certificates of clients and other servers to accept.
 //!
-//! Java ZooKeeper accepts every certificate that is in the trust store itself, and every certificate that an authority
-//! in the trust store has issued.
+//! Java ZooKeeper accepts a certificate if it is in the trust store, or was issued by an authority in the trust store.
 
 use std::sync::Arc;
 use std::{fmt, io};
@@ -47,7 +46,7 @@ pub(crate) struct Trust {
     /// certificate.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// Algorithms with which revocation lists may be signed.
+    /// Signature algorithms accepted for revocation lists.
     algorithms_of_lists: Vec<&'static dyn SignatureVerificationAlgorithm>,
     /// Source of the revocation lists. `None` if revocation lists are not used.
     revocation: Option<Revocation>,
@@ -101,7 +100,7 @@ impl Trust {
         role: Role,
         now: UnixTime,
     ) -> Result<(), Error> {
-        // Like Java, do not check whether a certificate in the trust store itself is revoked.
+        // Like Java, skip the revocation check for a certificate that is itself in the trust store.
         if self.certificates.contains(certificate) {
             return Ok(());
         }
@@ -125,13 +124,13 @@ impl Trust {
         match (unusual, self.revocation.is_some() || self.responders.is_some()) {
             (Ok(()), false) => Ok(()),
             (Ok(()), true) if !is_about_revocation(&cause) => Err(refused(Untrusted::Unchecked)),
-            // The library refused the certificate because of its form, and checked nothing else. Report the actual
-            // problem instead.
+            // The library refused the certificate because of its format, without checking anything else. Report the
+            // real problem instead.
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // The library refused the purposes of an intermediate authority, which do not matter. The actual problem is
-            // the unknown issuer.
+            // The library objected to an intermediate authority's extended key usage, which is irrelevant. The real
+            // problem is the unknown issuer.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }
@@ -212,8 +211,8 @@ impl Trust {
         let Some(revocation) = revocation else {
             return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
         };
-        // The library accepts the same algorithms for revocation lists and for certificates. One of them is allowed
-        // only for lists, so `check_algorithms` refuses certificates that use it.
+        // The library uses one set of algorithms for both revocation lists and certificates. The set includes an
+        // algorithm allowed only for lists, so `check_algorithms` refuses certificates signed with that algorithm.
         let (algorithms, revocation) = (&self.algorithms_of_lists, Some(revocation));
         certificate.verify_for_usage(
             algorithms,
@@ -255,9 +254,8 @@ impl Trust {
         let is_unsuitable =
             |checked: &Result<(), webpki::Error>| checked.as_ref().is_err_and(|cause| !is_about_revocation(cause));
         let mut checked = check(&lists, UnknownStatusPolicy::Deny);
-        // For each authority, the library uses only the first list with the authority's name. If an authority has
-        // changed its key, there may be several lists with its name, signed with different keys. Leave out the lists
-        // that were signed with another key.
+        // The library uses only the first list whose issuer name matches. After an authority changes its key, several
+        // lists may have that name but be signed with different keys. Drop the lists signed with the wrong key.
         if is_unsuitable(&checked) && verify(None).is_ok() {
             lists.retain(|list| !is_unsuitable(&check(&[*list], UnknownStatusPolicy::Allow)));
             checked = check(&lists, UnknownStatusPolicy::Deny);
@@ -309,7 +307,7 @@ impl Trust {
     }
 }
 
-/// Refuses a path with a certificate that is signed with SHA-1.
+/// Refuses a chain that contains a SHA-1-signed certificate.
 fn check_algorithms(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
     match chain(path).iter().any(is_signed_with_sha_1) {
         true => Err(webpki::Error::UnsupportedSignatureAlgorithmContext(
@@ -330,8 +328,7 @@ fn chain(path: &VerifiedPath<'_>) -> Vec<CertificateDer<'static>> {
         .collect()
 }
 
-/// Verifies the certificate of a peer: of a client or another server that connects to this side, or of a server to
-/// which this side connects.
+/// Verifies the peer's certificate, on both incoming and outgoing connections.
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
@@ -342,7 +339,7 @@ pub(crate) struct Verifier {
     pub(crate) names: Option<Vec<String>>,
 }
 
-/// Methods that the library's traits for client and server verifiers have in common.
+/// Methods shared by the library's client and server verifier traits.
 macro_rules! signatures {
     () => {
         fn verify_tls12_signature(

@@ -7,7 +7,7 @@ use x509_parser::time::ASN1Time;
 
 use crate::names::InvalidCertificate;
 
-/// A certificate that expires within this time counts as [`Lifetime::EndsSoon`].
+/// A certificate this close to expiry counts as [`Lifetime::EndsSoon`].
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// The period in which a certificate is valid.

@@ -1,4 +1,4 @@
-//! Tests the warnings before a certificate expires.
+//! Tests the warnings about expiring certificates.
 
 #![allow(clippy::unwrap_used)]
 

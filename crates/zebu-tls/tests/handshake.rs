@@ -345,8 +345,7 @@ fn key_with_the_certificate_of_another_is_refused() {
     );
 }
 
-/// The certificates of company authorities often have these critical extensions. On its own, the TLS library refuses
-/// all of them.
+/// Corporate CA certificates often have these critical extensions. On its own, the TLS library refuses all of them.
 #[tokio::test]
 async fn certificate_is_accepted_within_the_policies_and_names_of_its_authority() {
     let pair = Pair::new();

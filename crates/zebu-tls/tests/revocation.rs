@@ -33,8 +33,8 @@ impl Authority {
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
-    /// Creates a key store whose certificate has the serial number `serial`. `point` is the URL of the revocation list
-    /// that the certificate names.
+    /// Creates a key store whose certificate has the serial number `serial`. `point` is the revocation list URL to put
+    /// in the certificate.
     fn issue(&self, path: &Path, serial: u64, point: Option<&str>) -> PathBuf {
         let mut params = CertificateParams::new(["zoo1".to_owned()]).unwrap();
         params.serial_number = Some(SerialNumber::from(serial));
@@ -88,7 +88,7 @@ struct Setup {
 }
 
 impl Setup {
-    /// `point` is the URL of the revocation list that the server's certificate names.
+    /// `point` is the revocation list URL to put in the server's certificate.
     fn new(point: Option<&str>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::new("authority");

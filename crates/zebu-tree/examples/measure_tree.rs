@@ -3,8 +3,8 @@
 //!
 //! `cargo run --release -p zebu-tree --example measure_tree [nodes [part of a label]]`
 //!
-//! Prints the number of bytes requested from the allocator, and the resident set as reported by the kernel, which
-//! includes the allocator's overhead. Times are processor times (Linux): the best of many short rounds on one thread.
+//! Prints the bytes requested from the allocator, and the resident set size reported by the kernel, which includes
+//! allocator overhead. Timings are CPU time (Linux): the best of many short single-threaded rounds.
 #![allow(unsafe_code, reason = "a global allocator that counts")]
 
 use std::alloc::{GlobalAlloc, Layout};

@@ -27,7 +27,7 @@ pub const SASL: &str = "sasl";
 /// The scheme of certificate subjects.
 pub const X509: &str = "x509";
 
-/// The SASL user to whom every `sasl` entry in an ACL applies.
+/// The SASL user who matches every `sasl` entry in an ACL.
 pub(crate) const SASL_SUPER: &str = "super";
 /// The scheme that matches every client.
 pub(crate) const WORLD: &str = "world";
@@ -75,8 +75,8 @@ fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
 /// Converts the ACL of a request into the ACL to store: removes duplicates, and replaces `auth` entries with the
 /// client's identities.
 ///
-/// `room` is the number of bytes by which the transaction may still grow. Each identity that replaces an `auth` entry
-/// reduces it. Without this limit, a short request could turn into a huge transaction.
+/// `room` is how many more bytes the transaction may grow by. Each identity substituted for an `auth` entry counts
+/// against it. Without this limit, a short request could turn into a huge transaction.
 ///
 /// # Errors
 /// [`ErrorCode::InvalidAcl`] if the list is invalid, [`ErrorCode::BadArguments`] if the identities exceed `room`.
@@ -157,8 +157,8 @@ fn is_valid(id: &Id) -> bool {
     }
 }
 
-/// Returns whether an identity is valid in the scheme `digest`: it must consist of two parts, separated by a colon. As
-/// in Java, empty parts at the end are ignored.
+/// Returns whether an identity is valid for the `digest` scheme: two parts separated by a colon. As in Java, trailing
+/// empty parts are ignored.
 fn is_digest_id(id: &str) -> bool {
     id.trim_end_matches(':').split(':').count() == 2
 }

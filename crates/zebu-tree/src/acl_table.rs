@@ -12,7 +12,7 @@ use crate::hash::SeededMap;
 /// the nodes that use it.
 pub(crate) const OPEN: u32 = 0;
 
-/// Contains each distinct ACL once, with the number of nodes that use it.
+/// Stores each distinct ACL once, with a count of the nodes using it.
 pub(crate) struct AclTable {
     by_list: SeededMap<AclList, u32>,
     entries: Vec<Option<Entry>>,
@@ -33,7 +33,7 @@ impl AclTable {
         }
     }
 
-    /// Registers another node that uses the ACL `list`. Returns the ACL's id.
+    /// Increments the reference count of the ACL `list`, and returns its id.
     pub(crate) fn acquire(&mut self, list: &AclList) -> u32 {
         if list.is_open() {
             return OPEN;
@@ -62,7 +62,7 @@ impl AclTable {
         number
     }
 
-    /// Registers that a node no longer uses this ACL. Frees the ACL if no other node uses it.
+    /// Decrements an ACL's reference count, and frees the ACL when no node uses it.
     pub(crate) fn release(&mut self, number: u32) {
         let Some(slot) = self.entries.get_mut(number as usize) else {
             return;
@@ -76,12 +76,12 @@ impl AclTable {
         }
     }
 
-    /// Returns the id of an ACL other than the open one, if any node uses it.
+    /// Returns the id of an ACL, if any node uses it. Does not apply to the open ACL.
     pub(crate) fn number_of(&self, list: &AclList) -> Option<u32> {
         self.by_list.get(list).copied()
     }
 
-    /// Returns the number of nodes that use an ACL other than the open one.
+    /// Returns the number of nodes using this ACL. Does not apply to the open ACL.
     pub(crate) fn nodes_with(&self, list: &AclList) -> usize {
         let entry = self
             .number_of(list)

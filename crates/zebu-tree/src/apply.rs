@@ -12,7 +12,7 @@ use crate::node::{Content, ROOT, Slot};
 use crate::tree::{QUOTA, Tree, digest_prefix};
 use crate::{Rights, digest, quota};
 
-/// Interval of the digest log: it contains the tree digest after each zxid that is a multiple of this number.
+/// The tree digest is added to the digest log at every zxid that is a multiple of this interval.
 const DIGEST_LOG_INTERVAL: i64 = 128;
 /// Maximum number of digests in the digest log.
 const DIGEST_LOG_LIMIT: usize = 1024;
@@ -63,9 +63,8 @@ impl Outcome {
 impl Tree {
     /// Applies a transaction and records it as the last one applied.
     ///
-    /// The tree may already contain the effects of this transaction and of later ones, for example after loading a
-    /// snapshot that was written while transactions were being applied. Replaying all of them still leads to the
-    /// correct final state.
+    /// The tree may already reflect this transaction and later ones, for example after loading a snapshot taken during
+    /// writes. Replaying them all still produces the correct final state.
     ///
     /// Source: `org.apache.zookeeper.server.DataTree.processTxn`.
     pub fn apply(&mut self, record: &TxnRecord, changes: &mut impl Changes) -> Outcome {
@@ -144,15 +143,15 @@ impl Tree {
         Outcome::Stat(stat.to_stat(create.data.len(), 0, self.settings.owner_rules))
     }
 
-    /// Resets an existing node to the state of a node that this transaction has just created.
+    /// Resets an existing node as if this transaction had just created it.
     ///
-    /// The leader prepares a create only if the path does not exist. If the path exists, the create is therefore being
-    /// replayed onto a later state of the tree: this transaction or a later one created the node, and the rest of the
-    /// replay will change it or create it again. The node's children stay, because they are newer too.
+    /// The leader prepares a create only if the path does not exist. So if it does exist, the create is being replayed
+    /// onto a later state of the tree. The node comes from this transaction or a later one, and the rest of the replay
+    /// will update or recreate it. Its children are kept, because they are newer too.
     ///
-    /// Java ZooKeeper only resets the ACL. This is not enough if the log does not show the node's deletion, because a
-    /// transaction that closes a session may not list the session's nodes. The existing node may then belong to another
-    /// session.
+    /// Java ZooKeeper resets only the ACL, which is not always enough. The log may not show that the node was deleted,
+    /// because a close-session transaction need not list the session's nodes. The existing node may then belong to
+    /// another session.
     fn begin_again(&mut self, slot: Slot, create: &CreateTxn, stat: &StatPersisted) {
         let old_len = self.nodes.data(slot).len();
         self.replace_node(&create.path, slot, (&create.data).into(), &create.acl, stat);
@@ -187,9 +186,8 @@ impl Tree {
 
     /// Removes everything below a node that is about to be deleted.
     ///
-    /// The leader prepares a delete only for a node without children. If there are children, the delete is therefore
-    /// being replayed onto a later state, in which the node was created again. The rest of the replay will create the
-    /// children again too.
+    /// The leader prepares a delete only for a childless node. So if there are children, the delete is being replayed
+    /// onto a later state in which the node was recreated. The rest of the replay will recreate the children too.
     fn remove_descendants(&mut self, top: Slot) {
         if self.nodes.children_count(top) == 0 {
             return;
@@ -236,7 +234,7 @@ impl Tree {
         Outcome::Stat(body.stat.to_stat(len, body.children.count(), self.settings.owner_rules))
     }
 
-    /// Applies all elements, or none if the leader refused the multi. A refused multi contains elements of type error.
+    /// Applies all operations of a multi, or none if the leader refused it. A refused multi contains error entries.
     fn apply_multi(&mut self, header: &TxnHeader, elements: &[Txn], changes: &mut impl Changes) -> Outcome {
         let refused = elements
             .iter()

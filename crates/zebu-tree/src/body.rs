@@ -52,8 +52,8 @@ pub(crate) struct Body<'a> {
     pub(crate) name: &'a [u8],
     pub(crate) stat: StatPersisted,
     pub(crate) children: Children,
-    /// CRC-32 of path and data, see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data, and for
-    /// nodes that have or had children, because their counters change often.
+    /// CRC-32 of path and data, see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data. Also
+    /// cached for nodes that have ever had children, because their child counters change often.
     pub(crate) prefix: Option<u32>,
     /// Id of the ACL in the [`AclTable`](crate::acl_table::AclTable).
     pub(crate) acl: u32,
@@ -207,7 +207,7 @@ impl<'a> Rest<'a> {
         i64::from_le_bytes(self.take())
     }
 
-    /// Reads two numbers. The first byte contains their lengths. High-order zero bytes are omitted.
+    /// Reads two variable-length integers. The first byte holds both lengths; high-order zero bytes are omitted.
     fn pair(&mut self) -> (i64, i64) {
         let [lens] = self.take();
         (self.sized(lens & 0xf), self.sized(lens >> 4))
@@ -215,7 +215,7 @@ impl<'a> Rest<'a> {
 
     fn sized(&mut self, len: u8) -> i64 {
         let number = match self.0.first_chunk() {
-            // Read eight bytes in one step, then clear the bytes that belong to the following fields.
+            // Load eight bytes at once, then mask off those that belong to the following fields.
             Some(chunk) => u64::from_le_bytes(*chunk) & u64::MAX.checked_shr(64 - 8 * u32::from(len)).unwrap_or(0),
             None => {
                 let mut chunk = [0; 8];
@@ -227,8 +227,7 @@ impl<'a> Rest<'a> {
         number.cast_signed()
     }
 
-    /// Reads a number that is stored in groups of seven bits, lowest bits first. If the top bit of a byte is set,
-    /// another byte follows.
+    /// Reads a varint: seven bits per byte, lowest bits first. If the top bit of a byte is set, another byte follows.
     fn number(&mut self) -> u64 {
         let [byte] = self.take();
         if byte < 0x80 {

@@ -10,7 +10,7 @@ use crate::node::{NONE, Slot, Slots};
 
 /// Maximum number of children in a single chain. A parent with more children gets a hash table.
 const CHAIN_MAX: u32 = 8;
-/// Minimum number of children in a hash table. With fewer children, the children are stored in a single chain again.
+/// Minimum number of children in a hash table. Below this, the table is converted back to a single chain.
 const TABLE_MIN: u32 = 4;
 
 /// The children of a node.
@@ -37,7 +37,7 @@ impl Children {
         }
     }
 
-    /// Returns the chain's first slot or the table's number, followed by the number of children.
+    /// Returns the chain's first slot or the table's index, followed by the number of children.
     pub(crate) const fn to_raw(self) -> (u32, u32) {
         match self {
             Self::None => (NONE, 0),
@@ -110,8 +110,8 @@ impl Tables {
                 Children::Chain { first: slot, count: 1 }
             }
             Children::Chain { first, count } if count < CHAIN_MAX => {
-                // Append the child, so that clients get short lists of children in the order of creation. ZooKeeper
-                // promises no order, but some programs depend on it.
+                // Append at the end, so that short child lists are returned in creation order. ZooKeeper does not
+                // guarantee any order, but some programs rely on this one.
                 let mut last = first;
                 while slots.link(last).next != NONE {
                     last = slots.link(last).next;
@@ -173,7 +173,7 @@ impl Tables {
         }
     }
 
-    /// Moves a chain of `count` slots into a new table. Returns the table's number.
+    /// Moves a chain of `count` slots into a new table. Returns the table's index.
     fn new_table(&mut self, slots: &mut Slots, first: Slot, count: u32) -> u32 {
         let mut table = Table::default();
         table.chains.resize(count as usize, NONE);
@@ -197,8 +197,7 @@ impl Tables {
 }
 
 impl Table {
-    /// Returns the number of the chain for a hash: the lowest bits of the hash, or one bit fewer if no chain with this
-    /// number exists yet.
+    /// Returns the chain index for a hash. Uses the hash's low bits, or one bit fewer if that chain does not exist yet.
     fn place(&self, hash: u32) -> usize {
         let chains = self.chains.len();
         let mask = chains.next_power_of_two() - 1;
@@ -232,7 +231,7 @@ impl Table {
         }
     }
 
-    /// Removes the last chain, and moves its slots back to the chain from which it was split.
+    /// Removes the last chain, merging its slots back into the chain it was split from.
     fn shrink(&mut self, slots: &mut Slots) {
         let mut at = self.chains.pop().unwrap_or(NONE);
         while at != NONE {
@@ -245,8 +244,8 @@ impl Table {
         }
     }
 
-    /// Returns the number of the chain that is split to fill the new chain `place`. It is `place` without its highest
-    /// bit.
+    /// Returns the index of the chain that is split to fill the new chain `place`: `place` with its highest set bit
+    /// cleared.
     const fn folded(&self, place: usize) -> usize {
         place & !(1 << place.ilog2())
     }

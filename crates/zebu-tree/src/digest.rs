@@ -12,8 +12,8 @@ use zebu_proto::StatPersisted;
 #[cfg(test)]
 pub(crate) const EMPTY_TREE: u64 = 1_371_985_504;
 
-/// If a path and its data are not longer than this in total, they are copied into one buffer before they are hashed.
-/// Copying so few bytes is faster than a second call to [`Hasher::update`].
+/// A path and its data are copied into one buffer for hashing if their combined length is at most this. Copying so few
+/// bytes is faster than a second call to [`Hasher::update`].
 const JOINED_BYTES_MAX: usize = 192;
 
 /// Returns whether the tree digest includes the node at `path`. It includes all nodes except those below `/zookeeper`.

@@ -1,15 +1,14 @@
 //! A memory allocator for blocks of bytes, with little overhead per block.
 //!
-//! Blocks of the same size share pages of 16 KiB, and a 4-byte number identifies each block. A general-purpose
-//! allocator rounds sizes up by a tenth on average and returns 8-byte addresses. In a tree of a million nodes of 130
-//! bytes, that would cost 20 more bytes per node.
+//! Blocks of the same size share 16 KiB pages, and each block has a 4-byte id. A general-purpose allocator rounds sizes
+//! up by 10% on average and returns 8-byte addresses. In a tree of a million 130-byte nodes, that would cost 20 more
+//! bytes per node.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 const PAGE_BYTES: usize = 16 * 1024;
-/// Smallest block size. If blocks were smaller, a page would contain more of them than the index in a [`Block`] can
-/// distinguish.
+/// Smallest block size. With smaller blocks, a page would hold more than the index in a [`Block`] can address.
 const BLOCK_BYTES_MIN: usize = PAGE_BYTES >> BLOCK_BITS;
 /// Largest block size within a page. Larger blocks are allocated separately.
 const BLOCK_BYTES_MAX: usize = 2048;
@@ -46,7 +45,7 @@ pub(crate) struct Heap {
 }
 
 struct Page {
-    /// The page's blocks, up to the last one ever used. A free block starts with the number of the next free block.
+    /// The page's blocks, up to the last one ever used. A free block starts with the index of the next free block.
     bytes: Vec<u8>,
     class: u8,
     free: u16,
@@ -130,7 +129,7 @@ impl Heap {
             page.place = number(self.roomy[class].len());
             self.roomy[class].push(number(at));
         }
-        // Keep the last page of each block size. Otherwise, adding and removing a single block again and again would
+        // Keep the last page of each block size. Otherwise, repeatedly adding and removing a single block would
         // allocate a page each time.
         if is_empty && self.roomy[class].len() > 1 {
             self.unlist(at);

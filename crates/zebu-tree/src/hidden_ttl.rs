@@ -1,13 +1,13 @@
-//! TTL nodes on a server whose settings hide their type.
+//! Handles TTL nodes that the server's settings prevent it from recognizing.
 //!
-//! The owner field of a TTL node contains its time to live. Without `extendedTypesEnabled`, a server reads this field
-//! as the id of a session. The node then looks like an ephemeral node whose session no longer exists. The same happens
-//! to nodes in the format of release 3.5.3 without `emulate353TTLNodes`.
+//! The owner field of a TTL node holds its time to live. Without `extendedTypesEnabled`, a server reads this field as a
+//! session id, so the node looks like an ephemeral node whose session is gone. Without `emulate353TTLNodes`, the same
+//! happens to TTL nodes in the 3.5.3 format.
 //!
-//! Java ZooKeeper deletes such nodes when it starts to serve clients (`ZooKeeperServer.loadData`). But the setting is
-//! easily lost, for example in a migration, because Java servers take it from the command line, and the nodes may have
-//! children. Unlike Java ZooKeeper, zebu therefore keeps these nodes, and restores them from snapshots. They do not
-//! expire until the setting is enabled again.
+//! Java ZooKeeper deletes such nodes when it starts serving clients (`ZooKeeperServer.loadData`). Zebu keeps them, and
+//! restores them from snapshots, for two reasons. The nodes may have children. And Java servers take the setting from
+//! the command line, so it is easily lost, for example in a migration. The nodes do not expire until the setting is
+//! enabled again.
 
 use zebu_proto::{Owner, OwnerRules, SessionId};
 
@@ -39,7 +39,7 @@ impl Tree {
         (ttl_ms > 0).then_some(ttl_ms)
     }
 
-    /// Returns the number of TTL nodes that look like ephemeral nodes under the settings of this server.
+    /// Returns the number of TTL nodes that look ephemeral under this server's settings.
     #[must_use]
     pub fn hidden_ttl_nodes(&self) -> usize {
         let owners = self

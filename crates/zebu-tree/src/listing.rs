@@ -1,10 +1,9 @@
-//! Long lists of children, read in portions while the tree changes.
+//! Reads long child lists incrementally while the tree changes.
 //!
-//! Reading two million names in one step would block writers for too long. So a listing reads the names in portions,
-//! and the caller releases its shared reference to the tree between them. The names are stored in pages, one for each
-//! range of neighbouring slots. For every 1024 slots, the tree counts how often nodes are added or removed. If this
-//! count has changed, the page is read again. Once all pages are up to date at the same moment, the list shows the tree
-//! at that moment.
+//! Reading two million names at once would block writers for too long. So a listing reads the names in portions, and
+//! the caller releases the tree between portions. The names are stored in pages, one per range of adjacent slots. The
+//! tree counts node insertions and removals for each group of 1024 slots, and a page is reread if its count has
+//! changed. Once all pages are up to date at the same time, the list is a consistent view of the tree at that moment.
 //!
 //! Nodes in neighbouring slots were mostly created one after the other, so their blocks are also close together in
 //! memory. Reading in slot order is therefore several times faster than following the links between children.
@@ -26,7 +25,7 @@ const PAGE_GROUPS_MAX: usize = 64;
 /// Cost of reading one name, as a multiple of the cost of examining one slot.
 const NAME_COST: usize = 8;
 
-/// The names of a node's children that have been read so far. A listing must always be used with the same tree.
+/// The child names read so far for one node. A listing must always be used with the same tree.
 pub struct Listing {
     parent: Slot,
     /// Number of slot groups in a page.
@@ -44,7 +43,7 @@ pub struct Listing {
 struct Page {
     /// Value of the change counter for the page's slots when the page was last read; `None` before the first read.
     changes: Option<u64>,
-    /// The names in the form that clients receive, each preceded by its length.
+    /// The names in wire format, each preceded by its length.
     names: Value,
 }
 
@@ -110,8 +109,8 @@ impl Listing {
     /// Appends the names, each preceded by its length.
     pub fn encode(&self, out: &mut impl Write) {
         for page in self.pages.iter().filter(|page| !page.names.is_empty()) {
-            // Count the page as memory used by the reply. The page is not part of the tree, and the reply keeps it in
-            // memory even after the list has changed.
+            // Charge the page to the reply's memory use. The page is not part of the tree, and the reply keeps it alive
+            // even after the list has changed.
             out.put_counted(&page.names);
         }
     }

@@ -1,9 +1,9 @@
 //! Builds a tree from a snapshot.
 //!
-//! Java servers write the ACL table first and the nodes afterwards, while they apply transactions. So a snapshot can
-//! contain a node whose ACL was created later than the table, and is missing from it. The log, or the leader that sends
-//! the tree, then has the transaction that gave the node this ACL. Until that transaction is applied, nobody has access
-//! to the node.
+//! Java servers keep applying transactions while they write a snapshot, and they write the ACL table before the nodes.
+//! So a node in a snapshot may refer to an ACL that was created too late to be in the table. The transaction that set
+//! this ACL then follows, from the log or from the leader sending the tree. Until it is applied, nobody has access to
+//! the node.
 //!
 //! Source: `org.apache.zookeeper.server.DataTree.serialize`, `ReferenceCountedACLCache.addUsage`.
 
@@ -38,13 +38,13 @@ pub enum LoadError {
     NoRoot,
 }
 
-/// Returns the ACL of nodes whose real ACL is missing from the snapshot. It grants nothing. (An empty list would grant
-/// everything.) Clients cannot set this ACL, so it marks these nodes.
+/// Returns the placeholder ACL for nodes whose real ACL is missing from the snapshot. It grants nothing (an empty list
+/// would grant everything). Clients cannot set this ACL, so it also identifies such nodes.
 pub(crate) fn unknown_acl() -> AclList {
     AclList::new(alloc::vec![Acl::new(Perms(0), "world", "unknown")])
 }
 
-/// Builds a tree from the sections of a snapshot, which must be added in the order of the snapshot.
+/// Builds a tree from the sections of a snapshot. Add the sections in the order in which they appear.
 pub struct Loader {
     tree: Tree,
     acls: SeededMap<i64, AclList>,
@@ -79,7 +79,7 @@ impl Loader {
         self.acls.insert(key, list);
     }
 
-    /// Adds a node. Its parent must have been added before.
+    /// Adds a node. Its parent must already have been added.
     ///
     /// # Errors
     /// If the node is inconsistent with the sections and nodes added before.

@@ -21,9 +21,9 @@ pub(crate) const NONE: Slot = u32::MAX;
 /// The root's slot.
 pub(crate) const ROOT: Slot = 0;
 
-/// Maximum length of data that is copied into the node's block. Longer data stays in the [`Value`] in which it arrived,
-/// so reads can share it and metadata changes do not copy it. Shorter data is copied, because a separate allocation
-/// would need more memory.
+/// Maximum length of data stored inline in the node's block. Inlining short data saves the overhead of a separate
+/// allocation. Longer data stays in the [`Value`] it arrived in, so reads can share it and metadata changes do not copy
+/// it.
 const SHORT_BYTES_MAX: usize = 1024;
 
 /// All nodes.
@@ -59,7 +59,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the number of slots ever used. All slot numbers are below this number.
+    /// Returns the number of slots ever used, which is an exclusive upper bound on slot numbers.
     pub(crate) fn end(&self) -> Slot {
         self.slots.end()
     }
@@ -95,7 +95,7 @@ impl Nodes {
         self.slots.chunks.len()
     }
 
-    /// Returns the number of times that a node was added to or removed from the given slot groups.
+    /// Returns the total count of node insertions and removals in the given slot groups.
     pub(crate) fn changes(&self, groups: Range<usize>) -> u64 {
         let end = groups.end.min(self.groups());
         let changes = self.slots.changes.get(groups.start..end).unwrap_or_default();
@@ -356,7 +356,7 @@ impl Kept {
     }
 }
 
-/// Data that is too long for the blocks of the nodes. Each node refers to its data by number.
+/// Data too long to store inline in a node's block. Nodes refer to their data by index.
 #[derive(Default)]
 struct Values {
     values: Vec<Value>,
@@ -416,7 +416,7 @@ pub(crate) const GROUP: usize = CHUNK;
 #[derive(Default)]
 pub(crate) struct Slots {
     chunks: Vec<Vec<Link>>,
-    /// For each chunk of slots, the number of times that a node was added or removed.
+    /// Count of node insertions and removals in each chunk of slots.
     changes: Vec<u64>,
     free: BTreeSet<Slot>,
     used: usize,
@@ -465,9 +465,8 @@ impl Slots {
     }
 
     fn vacancy(&self, parent: Slot) -> Slot {
-        // Use the free slot with the lowest number that is higher than the parent's, or a new slot if there is none.
-        // The number of slots is therefore limited to the largest number of nodes that the tree ever had, times its
-        // depth.
+        // Use the lowest free slot after the parent's, or a new slot if there is none. This bounds the number of slots
+        // by the tree's peak node count times its depth.
         match self.free.range(parent.saturating_add(1)..).next() {
             Some(&free) => free,
             None => self.end(),
@@ -588,8 +587,8 @@ mod tests {
                 assert_eq!(nodes.find(ROOT, name.as_bytes()), Some(*slot));
             }
         };
-        // Grow and shrink the list of children across the sizes at which it switches between a chain and a hash table,
-        // then grow it far beyond them.
+        // Grow and shrink the child list across the thresholds between chain and hash table, then grow it far beyond
+        // them.
         for (count, end) in [(9, 0), (20, 3), (9, 2), (700, 100), (1500, 0)] {
             while there.len() < count {
                 let name = format!("{}-{}", count, there.len());

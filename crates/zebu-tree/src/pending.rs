@@ -49,7 +49,7 @@ pub struct Pending {
     owner_rules: OwnerRules,
     /// References to the records, oldest first. Some of the records may have been replaced or removed since.
     order: VecDeque<Place>,
-    /// For each session, the path hashes of the ephemeral nodes that prepared transactions create or change, oldest
+    /// For each session, the path hashes of its ephemeral nodes created or changed by prepared transactions, oldest
     /// first. Sessions without such nodes have no entry.
     owned: SeededMap<SessionId, VecDeque<u64>>,
     /// Zxid of the last applied transaction, as reported to [`Pending::applied`].
@@ -57,8 +57,7 @@ pub struct Pending {
     /// Tree digest after the last prepared transaction.
     digest: u64,
     undo: Undo,
-    /// Number of bytes by which this request's ACLs may still grow when `auth` entries are replaced with the client's
-    /// identities.
+    /// How many more bytes this request's ACLs may grow by when `auth` entries are expanded to the client's identities.
     room: usize,
     /// Initial value of `room` for each request.
     room_max: usize,
@@ -92,12 +91,12 @@ struct NodeState {
     children: u32,
     data_len: usize,
     digest_prefix: u32,
-    /// What the node adds to the tree's digest. `None` until [`Pending::count_in`] has computed it.
+    /// The node's contribution to the tree digest. `None` until [`Pending::count_in`] has computed it.
     digest: Option<u64>,
 }
 
 impl NodeState {
-    /// Computes what the node adds to the tree's digest.
+    /// Computes the node's contribution to the tree digest.
     fn digest_at(&self, path: &str) -> u64 {
         match digest::covers(path) {
             true => digest::node(self.digest_prefix, &self.stat),
@@ -118,7 +117,7 @@ struct Undo {
 type Prepared = Result<Txn, ErrorCode>;
 
 impl Pending {
-    /// Creates the state for a tree to which all transactions have been applied.
+    /// Creates the pending state for a tree with no transactions in flight.
     #[must_use]
     pub fn new(tree: &Tree) -> Self {
         Self {
@@ -302,8 +301,8 @@ impl Pending {
         }
     }
 
-    /// Undoes all changes after the first `mark` entries of `self.undo.replaced`. The entries for these changes in
-    /// `order` and `owned` can stay, because they now refer to an earlier record or to none.
+    /// Undoes all changes after the first `mark` entries of `self.undo.replaced`. Stale entries in `order` and `owned`
+    /// are harmless: they now refer to an earlier record, or to none.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
             let Some((hash, path, replaced)) = self.undo.replaced.pop() else {
@@ -626,7 +625,7 @@ impl Pending {
     }
 }
 
-/// Returns the operation and the time to live of a create inside a multi. The flags of the create determine both.
+/// Returns the opcode and time to live of a create inside a multi. Both depend on the create's flags.
 ///
 /// Unless `create2_txns_in_multi` is set, a create2 becomes a create, as with Java leaders up to 3.8.1. The resulting
 /// node is the same, and older servers do not accept a create2 transaction inside a multi (ZOOKEEPER-4026).

@@ -19,11 +19,10 @@ pub const STATS: &str = "zookeeper_stats";
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
 
-/// Returns the path of the subtree to which the quota nodes below `parent` apply; empty for the root. `None` if quota
-/// nodes have no effect below `parent`.
+/// Returns the path of the subtree governed by the quota nodes under `parent`; empty for the root. Returns `None` if
+/// quota nodes under `parent` have no effect.
 ///
-/// Java ZooKeeper only compares the beginning of the path, so it also treats `/zookeeper/quotaX` as the parent of quota
-/// nodes, which then apply to `X`.
+/// Java ZooKeeper checks only the path prefix, so quota nodes under `/zookeeper/quotaX` also count, and apply to `X`.
 pub(crate) fn limited_path(parent: &str) -> Option<&str> {
     let limited = parent.strip_prefix(QUOTA)?;
     (limited.is_empty() || limited.starts_with('/')).then_some(limited)
@@ -32,11 +31,10 @@ pub(crate) fn limited_path(parent: &str) -> Option<&str> {
 /// Returns whether a node with this path crashes Java servers. They crash when they apply the node's creation or
 /// deletion, or load a snapshot that contains the node, and again at each restart.
 ///
-/// For every `zookeeper_limits` node whose path begins with `/zookeeper`, Java servers compute the path to which the
-/// limits apply. They cut off the first 16 characters of the parent's path, which is the length of `/zookeeper/quota`.
-/// This fails if the parent's path is shorter. In release 3.5, it also fails if the remaining string contains no slash.
-/// When they load a snapshot, Java servers ignore everything after the first path component that begins with
-/// `zookeeper_limits`.
+/// For every `zookeeper_limits` node whose path begins with `/zookeeper`, Java servers derive the limited path by
+/// cutting 16 characters (the length of `/zookeeper/quota`) off the start of the parent's path. This fails if the
+/// parent's path is shorter than that. In release 3.5, it also fails if the remainder contains no slash. When loading a
+/// snapshot, Java servers ignore everything after the first path component that begins with `zookeeper_limits`.
 ///
 /// Source: `DataTree.createNode`, `deleteNode`, `traverseNode`, `Quotas.trimQuotaPath`, `PathTrie`.
 #[must_use]
@@ -69,9 +67,9 @@ pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
 /// Returns the data to store when a client writes `data` to `path`, or `None` to store `data` unchanged. Limits and
 /// usage are stored in a form that all Java servers can read.
 ///
-/// If Java servers cannot parse a quota, they crash at the next write in its subtree, and again at each restart.
-/// Releases up to 3.6 only read the node count and the byte count. They require this order, and a node count that fits
-/// into an `int`.
+/// If Java servers cannot parse a quota, they crash on the next write to its subtree, and again at each restart.
+/// Releases up to 3.6 read only the node count and the byte count, in that order, and the node count must fit in an
+/// `int`.
 ///
 /// Source: `StatsTrack`, `DataTree.updateQuotaStat`, `updateCountBytes`.
 #[must_use]
@@ -116,7 +114,7 @@ impl Quotas {
         self.limited.remove(path);
     }
 
-    /// Returns the deepest path with a quota among `path` and its ancestors.
+    /// Returns `path` if it has a quota, or else its nearest ancestor with one.
     pub(crate) fn nearest(&self, path: &str) -> Option<&str> {
         let mut at = path;
         while !at.is_empty() {

@@ -1,16 +1,16 @@
-//! Finds the transactions that turn the current tree into the tree of a snapshot.
+//! Computes the transactions that make the current tree match a snapshot.
 //!
-//! The work has two parts, which the caller repeats until there is no difference:
+//! The caller repeats two steps until no differences remain:
 //!
-//! 1. [`Restoration::compare`] examines the current tree in portions, between which the caller can release the tree.
+//! 1. [`Restoration::compare`] examines the current tree in portions, so the caller can release the tree in between.
 //! 2. [`Restoration::next_deletions`] and [`Restoration::next_changes`] return the transactions: first the deletions,
 //!    children before parents, then all other changes, parents before children.
 //!
 //! Clients must not write in the meantime. Sessions may end, and containers and TTL nodes may expire.
 //!
-//! Ephemeral nodes of the snapshot are left out, because their sessions no longer exist. An ephemeral node of the
-//! current tree is kept if the snapshot contains its parent, but no other node at its path. The node with the
-//! ensemble's configuration does not change.
+//! The snapshot's ephemeral nodes are not restored, because their sessions no longer exist. An ephemeral node in the
+//! current tree is kept if the snapshot contains its parent and has no other node at the same path. The ensemble's
+//! configuration node is left unchanged.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
@@ -26,20 +26,20 @@ use crate::node::{GROUP, NONE, ROOT, Slot};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Tree, is_too_deep, quota};
 
-/// Amount of data that one call of [`Restoration::compare`] compares, in bytes. This takes about a millisecond.
+/// Bytes of data compared per call to [`Restoration::compare`]. This takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of changes in a transaction, and its approximate maximum size in bytes. Only a single large node may
 /// exceed this size.
 const TXN_CHANGES_MAX: usize = 256;
 const TXN_BYTES_MAX: usize = 64 << 10;
-/// Number of bytes that a change needs in the log besides path, data and ACL. Rounded up.
+/// Log overhead per change in bytes, excluding path, data and ACL. Rounded up.
 const CHANGE_BYTES: usize = 100;
 /// Paths up to this length in bytes cannot be too deep, so their depth is not checked.
 const LONG_PATH: usize = 1000;
-/// Name of the child that is created and deleted again to raise the child counter of its parent.
+/// Name of a temporary child, created and deleted only to raise its parent's child counter.
 const HELPER: &str = "zebu-child-counter";
 
-// Flags that describe a node of the snapshot, and what has to be done to restore it.
+// Flags that describe a snapshot node and the steps needed to restore it.
 
 /// The node must be created.
 const CREATE: u8 = 1;
@@ -51,10 +51,10 @@ const ACL: u8 = 1 << 2;
 const COUNTER: u8 = 1 << 3;
 /// The node is ephemeral or below an ephemeral node, so it is not restored.
 const LEFT_OUT: u8 = 1 << 4;
-/// The node is below [`QUOTA`]. These nodes are created first, so that the server counts the usage while it creates
-/// the other nodes. Otherwise, it would have to examine whole subtrees at once.
+/// The node is below [`QUOTA`]. These nodes are created first, so that the server tracks usage incrementally as it
+/// creates the other nodes. Otherwise, it would have to scan whole subtrees at once.
 const LIMITS: u8 = 1 << 5;
-/// The node contains the usage of a quota, or is below such a node. It is created after the limits.
+/// The node is a quota's usage node, or is below one. It is created after the quota's limits.
 const USAGE: u8 = 1 << 6;
 
 /// Flags that depend only on the snapshot, so they do not change when the trees are compared again.
@@ -63,7 +63,7 @@ const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 /// The order in which nodes are created: first those with the flag `LIMITS`, then those with `USAGE`, then all others.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
-/// A node of the snapshot that servers could not read back from their logs or snapshots.
+/// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unfit {
@@ -73,7 +73,7 @@ pub enum Unfit {
         /// The node.
         path: &'static str,
     },
-    /// Java servers would fail when they create the node.
+    /// Java servers would crash on creating the node.
     #[error("Java servers cannot have the node {path:?}")]
     Fatal {
         /// The node.
@@ -114,8 +114,8 @@ impl Difference {
     }
 }
 
-/// The tree of a snapshot, and its differences from the current tree. Needs 9 bytes of memory for each node besides the
-/// tree of the snapshot.
+/// A snapshot's tree, and its differences from the current tree. Uses 9 bytes of memory per node on top of the
+/// snapshot's tree.
 pub struct Restoration {
     wanted: Tree,
     /// The node with the ensemble's configuration.
@@ -124,15 +124,15 @@ pub struct Restoration {
     /// Id of the placeholder for ACLs that are missing from the snapshot. If a node with this placeholder already
     /// exists in the current tree, it keeps its current ACL.
     unknown_acl: Option<u32>,
-    /// The flags of each node of the snapshot, which show what has to be done to restore it. The index is the slot.
+    /// For each snapshot node, flags for the steps needed to restore it. Indexed by slot.
     plan: Vec<u8>,
     /// For each node of the snapshot, the number of its children that must still be created.
     missing: Vec<u32>,
     /// For each node of the current tree, the slot of the same node in the snapshot, or [`NONE`].
     twins: Vec<Slot>,
-    /// Child counters of nodes that are deleted and created again, because their own type or an ancestor's type
-    /// differs. The key is the slot in the snapshot. A counter must never decrease, because clients may have seen names
-    /// that were generated from it. All comparisons add to this map.
+    /// Child counters of nodes that must be deleted and recreated because their type, or an ancestor's, differs from
+    /// the snapshot. Keyed by snapshot slot, and accumulated across comparisons. A counter must never decrease, because
+    /// clients may have seen sequential names generated from it.
     counters: BTreeMap<Slot, i32>,
     /// The nodes of the current tree that must be deleted, parents before children.
     surplus: Vec<Slot>,
@@ -140,7 +140,7 @@ pub struct Restoration {
     compared: Slot,
     /// The next node of the snapshot to create or change: the current index in [`ORDER`], and the slot.
     next: (usize, Slot),
-    /// Changes of ACLs. Each needs its own transaction, because Java servers do not accept them inside a multi.
+    /// ACL changes. Each needs its own transaction, because Java servers do not accept them inside a multi.
     acls: VecDeque<Txn>,
     /// The result of the last comparison of two ACLs: the id of the ACL in the current tree, the id of the ACL in the
     /// snapshot, and whether the ACLs are equal.
@@ -175,7 +175,7 @@ impl Restoration {
         Ok(restoration)
     }
 
-    /// Determines the fixed properties of all nodes, and checks the nodes.
+    /// Validates all snapshot nodes, and sets the flags that depend only on the snapshot.
     fn classify(&mut self) -> Result<(), Unfit> {
         let Self {
             wanted, plan, left_out, ..
@@ -275,7 +275,7 @@ impl Restoration {
         false
     }
 
-    /// Compares a node of the current tree with the snapshot. Returns how much was compared, in bytes.
+    /// Compares a node of the current tree with the snapshot. Returns the number of bytes compared.
     fn compare_node(&mut self, tree: &Tree, slot: Slot, parent: Slot) -> usize {
         let wanted = &self.wanted;
         let above = self.twins[parent as usize];
@@ -294,8 +294,8 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // The parent may be missing only because one of its ancestors must be deleted and created again. In
-                // that case, `counters` contains at least that ancestor.
+                // The parent may have no match just because one of its ancestors must be deleted and recreated. If so,
+                // `counters` contains at least that ancestor.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -340,8 +340,8 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a node with the usage of a quota must be created again: the snapshot has limits for this quota,
-    /// but the current tree has none. The usage has therefore not been counted.
+    /// Returns whether a quota's usage node must be recreated. This is needed if the snapshot has limits for the quota
+    /// but the current tree does not, because the usage has then not been tracked.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();
@@ -380,8 +380,7 @@ impl Restoration {
         difference
     }
 
-    /// Returns the changes in the next transaction that deletes nodes. After the last transaction, returns an empty
-    /// list.
+    /// Returns the deletions for the next transaction, or an empty list when none are left.
     pub fn next_deletions(&mut self, tree: &Tree) -> Vec<Txn> {
         let mut changes = Vec::new();
         let mut bytes = 0;
@@ -399,8 +398,8 @@ impl Restoration {
         changes
     }
 
-    /// Returns the changes in the next transaction that creates or changes nodes. After the last transaction, returns
-    /// an empty list. All deletions must be applied before the first call.
+    /// Returns the creates and updates for the next transaction, or an empty list when none are left. All deletions
+    /// must be applied before the first call.
     pub fn next_changes(&mut self) -> Vec<Txn> {
         if let Some(acl) = self.acls.pop_front() {
             return alloc::vec![acl];
@@ -441,7 +440,7 @@ impl Restoration {
         let data = wanted.nodes.value(&body).to_value();
         let acl = wanted.acls.rights(body.acl).list();
         let is_new = plan & CREATE != 0;
-        // A transaction that creates a node always sets both versions to 0.
+        // A create always sets the data version and the ACL version to 0.
         let needs_data = plan & DATA != 0 || is_new && stat.version != 0 && !is_usage(plan, body.name);
         let needs_acl = plan & ACL != 0 || is_new && stat.aversion != 0;
         let counter = self.counter(slot);
@@ -451,7 +450,7 @@ impl Restoration {
             let of_parent = self.counter(parent);
             let missing = &mut self.missing[parent as usize];
             *missing = missing.saturating_sub(1);
-            // Each create raises the counter, and the last one sets it to its value in the snapshot.
+            // Each create raises the parent's child counter, and the last create brings it to the snapshot's value.
             let later = i32::try_from(*missing).unwrap_or(i32::MAX);
             changes.push(Txn::Create(CreateTxn {
                 kind: match wanted.owner(slot) {
@@ -534,7 +533,8 @@ impl Tree {
         }
     }
 
-    /// Returns the approximate size of the changes that create a node, in bytes. They contain the path up to four times.
+    /// Returns the approximate size in bytes of the changes needed to create a node. These changes contain the path up
+    /// to four times.
     fn change_bytes(&self, slot: Slot, path_length: usize) -> usize {
         let body = self.nodes.body(slot);
         let entries = self.acls.rights(body.acl).list().entries().unwrap_or_default();
@@ -546,7 +546,7 @@ impl Tree {
     }
 }
 
-/// Returns whether a node contains the usage of a quota, which the server writes itself. `plan` is the node's plan.
+/// Returns whether a node is a quota's usage node, which the server writes itself. `plan` holds the node's flags.
 fn is_usage(plan: u8, name: &[u8]) -> bool {
     plan & USAGE != 0 && name == quota::STATS.as_bytes()
 }

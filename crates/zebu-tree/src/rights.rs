@@ -105,7 +105,7 @@ impl Index {
         index
     }
 
-    /// Returns the permissions that the ACL grants to this identity, without those that it grants to everybody.
+    /// Returns the permissions that the ACL grants to this identity, excluding those granted to everyone.
     fn granted(&self, id: &Id, settings: &Settings) -> Perms {
         let none = Perms(0);
         match id.scheme.as_str() {

@@ -14,17 +14,17 @@ pub struct Settings {
     pub owner_rules: OwnerRules,
     /// `skipACL`: ACLs are not enforced.
     pub skip_acl: bool,
-    /// `DigestAuthenticationProvider.enabled`: ACLs can use the scheme `digest`.
+    /// `DigestAuthenticationProvider.enabled`: whether ACLs can use the `digest` scheme.
     pub digest_scheme: bool,
-    /// ACLs can use the scheme `sasl`. This is the case if an `authProvider.N` is set to `SASLAuthenticationProvider`.
+    /// Whether ACLs can use the `sasl` scheme. True if any `authProvider.N` is set to `SASLAuthenticationProvider`.
     pub sasl_scheme: bool,
-    /// ACLs can use the scheme `x509`. This is the case if the server has a TLS port.
+    /// Whether ACLs can use the `x509` scheme. True if the server has a TLS port.
     pub x509_scheme: bool,
     /// In ACLs, this SASL identity matches every SASL user (`letAnySaslUserDoX`).
     pub any_sasl_user: Option<Arc<Id>>,
     /// `enforceQuota`: refuse writes that exceed a hard quota.
     pub enforce_quota: bool,
-    /// Called with the path of each write that a hard quota refuses. Each server can use its own function.
+    /// Called with the path of each write refused by a hard quota. May differ between servers.
     pub quota_refused: QuotaRefused,
     /// `digest.enabled`: transactions and snapshots contain the tree digest.
     pub digest: bool,
@@ -42,8 +42,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns whether ACLs can use `scheme`, which is `digest`, `sasl` or `x509`. Returns `false` for all other
-    /// schemes, even if ACLs can use them.
+    /// Returns whether one of the optional schemes (`digest`, `sasl` or `x509`) is enabled for ACLs. Returns `false`
+    /// for any other scheme, even one that ACLs can use.
     #[must_use]
     pub fn has_scheme(&self, scheme: &str) -> bool {
         match scheme {
@@ -54,8 +54,8 @@ impl Settings {
         }
     }
 
-    /// Maximum size of a transaction that every server can read from the log, in bytes. Java servers refuse
-    /// transactions that exceed a certain multiple of the frame limit. This limit is lower.
+    /// Maximum transaction size in bytes that every server can read from the log. Java servers refuse transactions
+    /// above a certain multiple of the frame limit, so this value stays below that threshold.
     #[must_use]
     pub const fn record_bytes_max(&self) -> usize {
         const FACTOR: usize = 2;
@@ -83,8 +83,8 @@ impl Default for Settings {
     }
 }
 
-/// A function that is called when a hard quota refuses a write, with the path of the write. Only the server that prepares
-/// the transactions calls it. By default, nothing is called.
+/// Callback that receives the path of each write refused by a hard quota. It runs only on the server that prepares
+/// transactions. The default does nothing.
 #[derive(Clone, Default)]
 pub struct QuotaRefused(Option<Arc<Report>>);
 

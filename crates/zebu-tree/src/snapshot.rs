@@ -1,9 +1,9 @@
 //! Consistent snapshots while the tree changes.
 //!
-//! A capture marks the state at one zxid, but copies no nodes. The snapshot is then read in chunks, in the order of the
-//! slots, and transactions can be applied between two chunks. Before a transaction changes a node that has not been
-//! read yet, a copy of the old node is saved. The snapshot is therefore exactly the tree at its zxid, with the matching
-//! digest, and loading it needs none of the corrections for fuzzy snapshots.
+//! A capture marks the state at one zxid without copying any nodes. The snapshot is then read in chunks, in slot order,
+//! and transactions can be applied between chunks. Before a transaction changes a node that has not been read yet, the
+//! old node is saved. The snapshot is therefore exactly the tree at its zxid, with the matching digest, and loading it
+//! needs none of the fix-ups that fuzzy snapshots require.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -128,8 +128,8 @@ impl Tree {
         is_done
     }
 
-    /// Ends a capture, even if its snapshot is incomplete. Returns the nodes saved for it. Freeing them takes time, so
-    /// release the tree before you drop them.
+    /// Ends a capture, even if its snapshot is incomplete, and returns the nodes saved for it. Freeing these nodes
+    /// takes time, so release the tree before dropping them.
     #[must_use = "a statement drops it while the tree is still held"]
     pub fn end_capture(&mut self, capture: &Capture) -> Leftovers {
         let place = self

@@ -1,8 +1,8 @@
-//! Finds the largest subtrees in small steps, between which the tree may change.
+//! Finds the largest subtrees incrementally. The tree may change between steps.
 //!
-//! The slot number of a parent is always lower than those of its children. So one pass from the last slot to the first
-//! computes the size of every subtree: when a node is reached, the sizes of all its children have been added already.
-//! Changes during the survey may be counted only in part.
+//! A parent's slot number is always lower than its children's. So a single pass from the last slot to the first
+//! computes the size of every subtree: by the time a node is reached, all its children have been counted. Changes made
+//! during the survey may be only partly reflected.
 
 use alloc::collections::BinaryHeap;
 use alloc::string::String;
@@ -15,7 +15,7 @@ use crate::node::{GROUP, ROOT, Slot};
 /// Measures the size of every subtree. This needs 13 bytes of memory for each node, which is little compared to the
 /// node itself.
 pub struct Survey {
-    /// Total length of the data in each subtree, in bytes. The index is the slot of the subtree's top node.
+    /// Total bytes of data in each subtree, indexed by the slot of the subtree's top node.
     bytes: Vec<u64>,
     /// Number of nodes in each subtree.
     nodes: Vec<u32>,

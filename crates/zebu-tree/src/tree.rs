@@ -41,8 +41,8 @@ pub struct Tree {
     pub(crate) containers: BTreeSet<Slot>,
     pub(crate) ttl_nodes: BTreeSet<Slot>,
     pub(crate) quotas: Quotas,
-    /// Cached subtree sizes, by the slot of the subtree's top node. A size is computed when a quota first needs it, and
-    /// then kept up to date. Even if clients create quotas again and again, only the first computation is slow.
+    /// Cached subtree sizes, keyed by the slot of the subtree's top node. A size is computed when a quota first needs
+    /// it, and then kept up to date. So even if clients keep recreating a quota, only the first computation is slow.
     pub(crate) sizes: SeededMap<Slot, Size>,
     pub(crate) digest: u64,
     /// Number of nodes that have a non-ASCII path and are included in the tree digest.
@@ -158,8 +158,8 @@ impl Tree {
         self.data_bytes
     }
 
-    /// Returns the number of nodes whose ACL was missing from the loaded snapshot, and has not been set by a transaction
-    /// since. Only superusers have access to them. See [`Loader`](crate::Loader).
+    /// Returns the number of nodes whose ACL was missing from the loaded snapshot and has not been set since. Only
+    /// superusers can access these nodes. See [`Loader`](crate::Loader).
     #[must_use]
     pub fn nodes_with_unknown_acl(&self) -> usize {
         self.acls.nodes_with(&unknown_acl())
@@ -196,9 +196,8 @@ impl Tree {
         self.ephemerals.keys().copied()
     }
 
-    /// Returns up to `count` paths of a session's ephemeral nodes, starting at position `from`, and the position from
-    /// which to continue. The first position is 0; `None` means that there are no more paths. Callers can release the
-    /// tree between two calls.
+    /// Returns up to `count` of a session's ephemeral paths, starting at position `from`, along with the position to
+    /// resume from (`None` at the end). Start with position 0. Callers can release the tree between calls.
     #[must_use]
     pub fn ephemerals_from(&self, session: SessionId, from: u32, count: usize) -> (Vec<String>, Option<u32>) {
         let Some(slots) = self.ephemerals.get(&session) else {
@@ -209,7 +208,7 @@ impl Tree {
         (paths, rest.next().copied())
     }
 
-    /// Returns the number of a session's ephemeral nodes.
+    /// Returns how many ephemeral nodes a session owns.
     #[must_use]
     pub fn ephemerals_of(&self, session: SessionId) -> usize {
         self.ephemerals.get(&session).map_or(0, BTreeSet::len)
@@ -292,7 +291,7 @@ impl Tree {
             }
     }
 
-    // Functions for the other modules in this crate.
+    // Crate-internal functions.
 
     pub(crate) fn find(&self, path: &str) -> Option<Slot> {
         if path.is_empty() || path == "/" {

@@ -35,14 +35,14 @@ pub enum Verdict {
     Different(Divergence),
 }
 
-/// The result of comparing a tree with the digests in the log from which it was replayed.
+/// The result of checking a tree against the logged digests during replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
     /// Number of transactions after which the tree's digest differed from the logged digest.
     pub divergences: u64,
     /// The first difference.
     pub first: Option<Divergence>,
-    /// Whether the tree may contain some effects of transactions that are not in the log.
+    /// Whether the tree may partly reflect transactions that are missing from the log.
     pub is_fuzzy: bool,
 }
 
@@ -71,9 +71,9 @@ impl Tree {
         }
         if expected == self.digest {
             if self.foreign_paths > 0 {
-                // Equal digests show that the leader uses UTF-8 now, so any other character set found earlier in this
-                // epoch no longer applies. It can change within an epoch, because a standalone server stays in its
-                // epoch when it is restarted with another locale.
+                // Equal digests show that the leader now uses UTF-8, so forget any other character set detected earlier
+                // in this epoch. The character set can change within an epoch, because a standalone server keeps its
+                // epoch when restarted with a different locale.
                 self.charset = None;
             }
             return Verdict::Equal;
@@ -144,7 +144,7 @@ impl Tree {
     }
 }
 
-/// Encodes a character in a character set whose last character is `last`. Like Java, replaces characters outside the
+/// Encodes a character in a single-byte character set that ends at `last`. Like Java, replaces characters outside the
 /// set with a question mark.
 fn byte_up_to(char: char, last: char) -> u8 {
     if char > last {

@@ -16,11 +16,11 @@ use zebu_proto::quorum::LeaderMessage;
 use crate::history::{LogPart, Proposal, RecentHistory, SyncPlan};
 use crate::leader::{LeaderEffect, LearnerId};
 
-/// Initial size of a batch, in bytes. This keeps a fast connection busy while the next batch is prepared, and is small
-/// enough to serve a hundred learners at the same time.
+/// Initial batch size in bytes. Large enough to keep a fast connection busy while the next batch is prepared, and small
+/// enough to serve a hundred learners at once.
 const PORTION_BYTES: usize = 512 << 10;
-/// Maximum size of a batch, in bytes. Batches grow while new transactions arrive faster than the learner receives them.
-/// All transactions in memory fit into one batch of this size.
+/// Maximum batch size in bytes. Batches grow while new transactions arrive faster than the learner receives them. One
+/// batch of this size holds the entire in-memory history.
 const PORTION_BYTES_MAX: usize = crate::history::BYTES_MAX;
 /// Estimated overhead per transaction in a batch, in bytes. It matters only for very small transactions.
 const TXN_BYTES: usize = 64;
@@ -35,8 +35,8 @@ pub struct LogRead {
     /// Last transaction to read; it is already durable. If it equals `after`, no transactions are read, and the result
     /// only confirms that the learner has received all data sent so far.
     pub until: Zxid,
-    /// Total size of the transactions, in bytes, at which to stop reading. The result must contain at least one
-    /// transaction, whatever its size.
+    /// Stop reading once the transactions add up to this many bytes. The result must contain at least one transaction,
+    /// whatever its size.
     pub bytes: usize,
     /// Whether the driver may refuse the read. The learner then receives a snapshot instead.
     pub may_be_declined: bool,
@@ -54,8 +54,8 @@ pub(crate) enum SyncKind {
 /// Reason for closing a learner's connection after [`Next::Lost`].
 pub(crate) const LOST: &str = "what it lacks is no longer in the log";
 
-/// Limits on concurrent synchronizations. Observers above a limit are refused and must connect again. Followers count
-/// towards the limits, but are never refused.
+/// Limits on concurrent synchronizations. An observer that would exceed a limit is refused and must reconnect.
+/// Followers count towards the limits, but are never refused.
 ///
 /// Source: `LearnerSyncThrottler`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,7 +116,7 @@ pub(crate) enum Next {
 /// The committed history of a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed<'a> {
-    /// The last transactions, which are kept in memory.
+    /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
     /// Last transaction in the log on disk. `None` if the log cannot be read; a learner then receives all missing
     /// transactions in one batch.
@@ -129,13 +129,13 @@ pub(crate) struct CatchUp {
     learner: LearnerId,
     /// Last transaction of the learner's own history.
     last_zxid: Zxid,
-    /// The learner's log certainly contains every transaction of this server's history after this zxid. `None` if no
+    /// The learner's log is known to contain every transaction in this server's history after this zxid. `None` if no
     /// such zxid is known.
     logged_after: Option<Zxid>,
     /// Kind of synchronization, and the last transaction that the learner already had or was sent. `None` until the
     /// kind is decided.
     sent: Option<(SyncKind, Zxid)>,
-    /// Zxid after which all transactions must stay in memory, because the learner still needs them.
+    /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
     /// Whether the last [`LogRead`] was empty ([`CatchUp::pause`]).
     is_pausing: bool,
@@ -190,7 +190,7 @@ impl CatchUp {
         self.start(plan, Vec::new(), committed, out)
     }
 
-    /// Starts the synchronization of a learner that has the whole history and whose last zxid is the start of an epoch.
+    /// Starts synchronizing a learner that is already up to date and whose last zxid is the start of an epoch.
     pub(crate) fn begin_complete(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let after = self.last_zxid;
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
@@ -231,8 +231,8 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // Use the higher zxid. `after` can be the first zxid of an epoch, which is higher than that of the last
-            // transaction.
+            // Use the higher zxid: `after` may be the start of an epoch, which is higher than the last transaction's
+            // zxid.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -291,8 +291,8 @@ impl CatchUp {
         Next::Read(LogRead {
             learner: self.learner,
             after,
-            // Read the transactions in memory from the log too. New ones push them out of memory while the log is read
-            // and sent, so a learner that received only older transactions might never reach those in memory.
+            // Let the log read also cover transactions that are currently in memory. New writes evict them while the
+            // log is being read and sent, so a learner given only the older ones might never catch up.
             until: committed
                 .durable
                 .map_or(recent.base(), |durable| recent.last_until(durable)),
@@ -332,8 +332,8 @@ impl LogReads {
         self.0.push_back(read);
     }
 
-    /// Removes and returns the next log read that can begin now. A read must wait until its first transaction is
-    /// durable on this server. A quorum of other servers may commit that transaction earlier.
+    /// Removes and returns the next log read that is ready to start. A read must wait until its first transaction is
+    /// durable on this server, since a quorum of other servers may have committed that transaction sooner.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
         // Until the first transaction of an epoch is durable, `durable` is the start of that epoch. This zxid is not in
         // the log, so a read cannot end there.
@@ -405,9 +405,8 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while 30 transactions of 100 KiB are written during each read. `during_first` additional
-    /// transactions are written during the first read. Returns the transactions that the learner received after its
-    /// first message.
+    /// Synchronizes a learner while 30 transactions of 100 KiB are written during each read, plus `during_first` more
+    /// during the first read. Returns the transactions sent to the learner after the initial message.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);
@@ -449,7 +448,7 @@ mod tests {
         assert_eq!(catch_up_with_writers(Zxid(1), 0)[0], Zxid(2));
     }
 
-    /// More transactions than fit into memory are written while the learner receives the tree or the first batch.
+    /// While the learner receives the tree or the first batch, more transactions are written than fit in memory.
     #[test]
     fn transactions_that_leave_memory_during_a_transfer_are_read_from_the_log() {
         let many = BYTES_MAX / (100 << 10) + 100;

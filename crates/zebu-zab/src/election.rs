@@ -34,19 +34,19 @@ const UNTRUSTED: Zxid = Zxid(-1);
 /// Format version of the notifications that zebu sends.
 const VERSION: i32 = 2;
 
-/// Maximum time between two notifications from an observer that is looking for a leader.
+/// Maximum interval between notifications from an observer that is looking for a leader.
 const OBSERVER_REPEAT_MS_MAX: u64 = 1000;
 
-/// In an ensemble of two voters, the time that one voter waits for the vote of the other before it leads alone. The
-/// wait applies if the other voter is reachable but silent. A server that is just starting replies much sooner.
+/// In a two-voter ensemble, how long a voter waits for the other's vote before leading alone. Applies only if the other
+/// voter is reachable but silent. A server that is just starting up replies much sooner.
 const SURVIVOR_WAIT_MS: u64 = 4000;
 
-/// Time after which a server that is still looking for a leader also asks the observers. The voters that it knows may
-/// all have left the ensemble, and then only the observers can tell it the current configuration.
+/// How long a server looks for a leader before it also asks the observers for the current configuration. If all the
+/// voters it knows have left the ensemble, only the observers can supply that configuration.
 const ASK_OBSERVERS_MS: u64 = 2000;
 
-/// During this time, a server that prefers another leader proposes nobody, and only asks for the proposals of other
-/// voters. After that, it proposes itself.
+/// How long a server that would rather not lead waits before proposing itself. Until then, it proposes nobody and only
+/// asks the other voters for their proposals.
 const YIELD_MS: u64 = 1000;
 
 /// A notification with its receiver.
@@ -61,12 +61,12 @@ pub struct Outgoing {
 /// Delays used during an election, in milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub struct ElectionTimes {
-    /// Time until a proposal is first repeated (`zookeeper.fastleader.minNotificationInterval`).
+    /// Delay before a proposal is first resent (`zookeeper.fastleader.minNotificationInterval`).
     pub repeat_ms_min: u64,
-    /// Maximum time between two repetitions of a proposal (`zookeeper.fastleader.maxNotificationInterval`). The
-    /// interval doubles with each repetition until it reaches this limit. In Java ZooKeeper, the limit is a minute, so
-    /// a server that was alone for a long time discovers other servers late. An observer repeats its notification at
-    /// least once a second, because no server notifies observers of the end of an election.
+    /// Maximum interval between resends of a proposal (`zookeeper.fastleader.maxNotificationInterval`). The interval
+    /// doubles with each resend up to this limit. Java ZooKeeper's limit is a minute, so a server that has been alone
+    /// for a long time is slow to discover others. Observers resend at least once a second, because nobody notifies
+    /// them when an election ends.
     pub repeat_ms_max: u64,
     /// Time to wait for better proposals after a quorum has agreed (`finalizeWait`).
     pub finalize_ms: u64,
@@ -91,7 +91,7 @@ pub(crate) struct Standing {
     pub(crate) current_epoch: Epoch,
     /// Whether the server is an observer. An observer looks for the leader but cannot become one.
     pub(crate) is_observer: bool,
-    /// Whether the server prefers any other leader that has at least the same history.
+    /// Whether the server defers to any other candidate whose history is at least as recent as its own.
     pub(crate) yields: bool,
 }
 
@@ -118,11 +118,11 @@ pub(crate) struct Election {
     /// The result of the last election.
     decided: Ballot,
     standing: Standing,
-    /// Servers that voted for the leader that this server chose in the last election.
+    /// Servers that voted for the same leader as this server in the last election.
     supporters: BTreeSet<Sid>,
     /// Voters that are currently known to be unreachable.
     unreachable: BTreeSet<Sid>,
-    /// The last leader, if it closed the connection instead of telling this server its epoch.
+    /// The last leader, if it closed the connection without sending its epoch.
     refused_by: Option<Sid>,
     /// Whether the oracle permits this server to lead without the only other voter. `None` without an oracle.
     oracle: Option<bool>,
@@ -141,7 +141,7 @@ struct Looking {
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that already have a leader, whatever the round.
     outside: BTreeMap<Sid, Ballot>,
-    /// Votes that this server has already answered since its last broadcast: the last one from each server.
+    /// For each sender, the last vote answered since this server's last broadcast.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
@@ -149,9 +149,9 @@ struct Looking {
     yields_until: Millis,
     /// Time at which this server stops waiting for the only other voter, even if that voter is reachable.
     alone_at: Millis,
-    /// Time from which this server also asks the observers.
+    /// Time at which this server starts asking the observers for their configuration.
     asks_observers_from: Millis,
-    /// Epoch of a leader that this server does not join, because this server has transactions of a later epoch.
+    /// Epoch of a leader that this server refuses to join because its own log has transactions from a later epoch.
     older: Option<Epoch>,
     /// Time at which this server's proposal wins if no better one arrives. `None` until a quorum agrees with the
     /// proposal.
@@ -191,7 +191,7 @@ impl Election {
         }
     }
 
-    /// Injects a fault: the server joins leaders of earlier epochs than its history.
+    /// Injects a fault: the server joins a leader even if the leader's epoch is older than its own history.
     #[cfg(feature = "faults")]
     pub(crate) const fn join_any_epoch(&mut self) {
         self.joins_any_epoch = true;
@@ -215,14 +215,14 @@ impl Election {
         self.decided.vote
     }
 
-    /// If the other servers have a leader that this server does not join, because this server has transactions of a
-    /// later epoch, returns the epoch of that leader.
+    /// Returns the epoch of the other servers' leader if this server refuses to join that leader. It refuses when its
+    /// own log has transactions from a later epoch.
     #[must_use]
     pub(crate) fn older_leader(&self) -> Option<Epoch> {
         self.looking.as_ref()?.older
     }
 
-    /// Returns whether a server voted, in the same round, for the leader that this server chose in the last election.
+    /// Returns whether `sid` voted for the same leader as this server, and in the same round, in the last election.
     #[must_use]
     pub(crate) fn is_supporter(&self, sid: Sid) -> bool {
         self.supporters.contains(&sid)
@@ -248,9 +248,9 @@ impl Election {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server without a vote begins with round 0, so that it adopts the round of the other servers. This matters
-        // if the server is a voter in a proposed configuration that it does not know yet: in a later round, it would
-        // ignore the proposals of the other servers, and they would ignore its vote.
+        // A non-voter starts at round 0, so that it adopts the other servers' round. It may be a voter in a proposed
+        // configuration that it has not seen yet. If it were in a later round, it would ignore the others' proposals,
+        // and they would ignore its vote.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -274,8 +274,8 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // The leader refuses a voter that has accepted a later epoch until it knows the voter's history. Send this
-            // server's history to that leader, although this server proposes nobody.
+            // A leader refuses a voter that has accepted a later epoch, unless the leader knows the voter's history. So
+            // send this server's history to that leader, even while proposing nobody.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -316,9 +316,9 @@ impl Election {
         self.count(now)
     }
 
-    /// Records that this server has given up its leader, which was silent or closed the connection. The next election
-    /// does not wait for that leader's vote unless the leader sends a notification, because a frozen server may still
-    /// accept connections.
+    /// Records that this server has abandoned its leader, which went silent or closed the connection. A frozen server
+    /// may still accept connections, so the next election waits for that leader's vote only if the leader sends a
+    /// notification.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
     }
@@ -333,8 +333,7 @@ impl Election {
         self.unreachable.remove(&sid);
     }
 
-    /// Decides the election when the time to wait for better proposals is over. Repeats this server's proposal when it
-    /// is due.
+    /// Decides the election once the wait for better proposals is over. Resends this server's proposal when due.
     pub(crate) fn tick(&mut self, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         let looking = self.looking.as_mut()?;
         if looking.finalize_at.is_some_and(|at| at <= now) {
@@ -398,9 +397,9 @@ impl Election {
             return None;
         }
         if !self.members.is_known_voter(from) {
-            // Reply only to servers that are looking for a leader, and only once while this server is looking for one
-            // too. Java ZooKeeper replies to all, so two servers that do not know each other as voters can exchange
-            // notifications endlessly, as fast as the network permits.
+            // Reply only to servers that are looking for a leader, and only once if this server is looking too. Java
+            // ZooKeeper always replies, so two servers that do not recognize each other as voters can exchange
+            // notifications endlessly at full network speed.
             if notification.state == PeerState::Looking {
                 match self.looking {
                     Some(_) => self.answer_once(from, notification, out),
@@ -444,8 +443,7 @@ impl Election {
         let own = self.own_vote();
         let is_better_than = |vote: &Vote| self.is_better(&notification.vote, vote);
         let is_better = is_better_than(&self.looking.as_ref()?.proposal);
-        // A server that prefers another leader accepts any candidate with the same history, whatever the candidate's
-        // id.
+        // A server that would rather not lead accepts any candidate with the same history, whatever the candidate's id.
         let history = |vote: &Vote| (vote.peer_epoch, vote.zxid);
         let wins_tie = self.standing.yields
             && self.members.may_lead(notification.vote.leader)
@@ -497,13 +495,13 @@ impl Election {
         if is_of_this_round {
             looking.received.insert(from, ballot);
         }
-        // Do not join a leader that lacks this server's history. It would truncate the history, or refuse this server
-        // again and again. Either the leader will soon be replaced, or the ensemble was restored from a backup without
-        // this server.
+        // Do not join a leader that lacks this server's transactions: it would either truncate them or keep refusing
+        // this server. Either that leader is about to be replaced, or the rest of the ensemble was restored from a
+        // backup.
         //
-        // Compare the leader's epoch with that of this server's last transaction, not with `currentEpoch`. This server
-        // may have saved the epoch of a leader that failed before it was established. The next leader announces an
-        // earlier epoch until it is established itself, and may need this server for a quorum.
+        // Compare the leader's epoch with that of this server's last transaction, not with `currentEpoch`. The saved
+        // epoch may belong to a leader that failed before it was established. The next leader announces an earlier
+        // epoch until it is established, and may need this server for a quorum.
         let own_epoch = match self.standing.last_zxid {
             UNTRUSTED => 0,
             last => i64::from(last.epoch().0),
@@ -564,8 +562,8 @@ impl Election {
 
     /// Counts the votes in this round. Returns the result of the election if it is decided.
     fn count(&mut self, now: Millis) -> Option<Decision> {
-        // A server that may have lost its data has no vote. Without this check, it could elect itself if its own vote
-        // were a quorum.
+        // A server that may have lost its data must not vote. Otherwise, it could elect itself whenever its own vote is
+        // a quorum.
         if self.standing.last_zxid == UNTRUSTED {
             return None;
         }
@@ -688,7 +686,7 @@ impl Election {
         }
     }
 
-    /// Sends this server's proposal to the observers of an ensemble whose members may change. The replies contain their
+    /// Sends this server's proposal to the observers, if the ensemble is reconfigurable. Their replies contain their
     /// configuration.
     fn ask_observers(&self, out: &mut Vec<Outgoing>) {
         if !self.members.is_dynamic() {
@@ -701,8 +699,8 @@ impl Election {
         }
     }
 
-    /// Replies to a server with this server's proposal, but only once to the same vote until the next broadcast.
-    /// Without this limit, two servers could reply to each other endlessly.
+    /// Replies with this server's proposal, at most once per received vote between broadcasts. Without this limit, two
+    /// servers could reply to each other endlessly.
     fn answer_once(&mut self, to: Sid, heard: &Notification, out: &mut Vec<Outgoing>) {
         let Some(looking) = &mut self.looking else { return };
         let heard = ballot(heard);

@@ -1,4 +1,4 @@
-//! The last transactions, kept in memory, and the choice of how to synchronize a learner whose history differs.
+//! Keeps recent transactions in memory, and decides how to synchronize a learner whose history differs.
 //!
 //! Source: `ZKDatabase` (committed log), `LearnerHandler.syncFollower`.
 
@@ -32,7 +32,7 @@ pub fn follows(last: Zxid, next: Zxid) -> bool {
 /// Maximum total size of the transactions in memory.
 pub(crate) const BYTES_MAX: usize = 32 << 20;
 
-/// The last transactions of the history, kept in memory without gaps.
+/// The most recent transactions, kept in memory without gaps.
 #[derive(Clone, Debug)]
 pub struct RecentHistory {
     entries: VecDeque<Proposal>,
@@ -47,8 +47,8 @@ pub struct RecentHistory {
     truncates_anywhere: bool,
 }
 
-/// Maximum number of surplus transactions to drop each time a new one is added. Many may have been kept for a slow
-/// learner, and this limit spreads the work of dropping them.
+/// Maximum number of surplus transactions dropped per append. A slow learner can leave a large backlog, and this limit
+/// spreads out the work of freeing it.
 const FORGOTTEN_AT_ONCE: usize = 8;
 
 impl RecentHistory {
@@ -90,7 +90,7 @@ impl RecentHistory {
         self.base
     }
 
-    /// Returns the last transaction in memory that is not after `zxid`, or [`RecentHistory::base`] if there is none.
+    /// Returns the last in-memory transaction at or before `zxid`, or [`RecentHistory::base`] if there is none.
     pub(crate) fn last_until(&self, zxid: Zxid) -> Zxid {
         let end = self.entries.partition_point(|entry| entry.zxid <= zxid);
         end.checked_sub(1).map_or(self.base, |last| self.entries[last].zxid)
@@ -185,10 +185,10 @@ impl RecentHistory {
     /// Returns whether a learner whose history ends at zxid `peer` can truncate its log to the last transaction of this
     /// history. The log must contain that transaction.
     ///
-    /// A Java learner truncates its log after the first record that is not before the requested zxid. If the log lacks
-    /// the requested transaction, the uncommitted transaction after it therefore stays in the log for good. A log never
-    /// contains the start of an epoch, and it lacks transactions that the learner has received as part of a tree. Java
-    /// leaders request a truncation even in these cases.
+    /// A Java learner truncates its log after the first record at or beyond the requested zxid. So if the log lacks the
+    /// requested transaction, the next record, which is uncommitted, stays in the log permanently. This can happen
+    /// because a log never contains the start of an epoch, nor transactions that the learner received as part of a
+    /// snapshot. Java leaders request a truncation even in these cases.
     fn can_truncate(&self, peer: Zxid, logged_after: Option<Zxid>) -> bool {
         #[cfg(feature = "faults")]
         if self.truncates_anywhere {
@@ -209,7 +209,7 @@ pub struct LogPart {
 }
 
 impl LogPart {
-    /// Returns whether the transactions directly follow `before` and each other, without gaps.
+    /// Returns whether the transactions form a gapless sequence starting right after `before`.
     fn is_whole(&self) -> bool {
         let mut last = self.before;
         self.entries
@@ -281,8 +281,8 @@ mod tests {
         history
     }
 
-    /// The expected plans match the behaviour of a Java leader in epoch 3 with the history 0x200000001 to 0x200000011,
-    /// except that a Java leader truncates across epochs.
+    /// The expected plans are those of a Java leader in epoch 3 with the history 0x200000001 to 0x200000011. The one
+    /// difference is that a Java leader also truncates across epochs.
     #[test]
     fn the_plans_are_those_of_the_reference() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();

@@ -47,7 +47,7 @@ pub enum LearnerEffect {
     Append(Proposal),
     /// All transactions up to this one are committed. Apply them.
     Commit(Zxid),
-    /// This server has the history of an established leader. Serve clients.
+    /// This server is now synchronized with an established leader. Start serving clients.
     Serve(Epoch),
 }
 
@@ -74,7 +74,7 @@ enum Stage {
     Syncing,
     /// Writing the received tree to disk.
     Installing,
-    /// Appending the received history to the log, up to its end or up to the first transaction of another epoch.
+    /// Appending the received history to the log, stopping at the first transaction of another epoch, if any.
     Logging,
     /// Saving this epoch as `currentEpoch`.
     SavingCurrent(Epoch),
@@ -136,7 +136,7 @@ pub struct Learner {
     reconfigs: VecDeque<Reconfig>,
     /// The last transaction that is durable on this server.
     flushed: Zxid,
-    /// Last proposal that this server has acknowledged with a separate message.
+    /// Last proposal that this server has acknowledged individually.
     acked: Zxid,
     #[cfg(feature = "faults")]
     takes_any_epoch: bool,
@@ -204,7 +204,7 @@ impl Learner {
         self.leader
     }
 
-    /// Returns the committed transactions in memory, which will not be undone. Until the leader is established, some
+    /// Returns the committed transactions in memory; these are never rolled back. Until the leader is established, some
     /// committed transactions may be missing.
     pub(crate) const fn history(&self) -> &RecentHistory {
         &self.history
@@ -417,9 +417,8 @@ impl Learner {
         if last == wanted {
             self.stage = Stage::Syncing;
         } else {
-            // This server does not have the transaction after which the leader wanted to truncate the log. Connect
-            // again to request the whole tree. This does not count as another promise, because the epoch is already
-            // accepted.
+            // This server lacks the transaction that the leader asked it to truncate to. Reconnect and request the
+            // whole tree. Reconnecting does not count as a second promise, because the epoch is already accepted.
             self.wants_snapshot = true;
             self.stage = Stage::Connecting;
             out.push(LearnerEffect::Connect(self.leader).into());
@@ -537,10 +536,10 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration received from the leader, unless it belongs to a change that is not committed yet.
-    /// An uncommitted change must wait for its commit (Java ZooKeeper does not wait). Any other configuration is
-    /// committed, because a quorum has accepted it together with the history. Compare versions to tell the two cases
-    /// apart, because observers do not receive the proposal itself.
+    /// Activates the configuration received from the leader, unless it belongs to an uncommitted change. Such a change
+    /// must wait for its commit (Java ZooKeeper does not wait). Any other configuration is committed, because a quorum
+    /// has accepted it together with the history. The two cases are distinguished by version, because observers do not
+    /// receive the proposal itself.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -554,8 +553,8 @@ impl Learner {
         }
     }
 
-    /// Saves the leader's configuration before the history is complete. A server with the complete history may lead,
-    /// and must then know that configuration.
+    /// Saves the leader's configuration before the history is complete. Once it has the complete history, this server
+    /// could become leader, and would then need that configuration.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
@@ -589,9 +588,9 @@ impl Learner {
     /// Appends as much of the history as the saved epoch permits.
     ///
     /// `currentEpoch` must be correct after a crash at any point. If it is lower than the epoch of the last logged
-    /// transaction, a Java server does not start. If it is saved before all earlier transactions are durable, this
-    /// server could win an election against servers with more transactions. So before the first transaction of an epoch
-    /// is logged, all earlier transactions become durable, and then the epoch itself.
+    /// transaction, a Java server refuses to start. If it is saved before all earlier transactions are durable, this
+    /// server could win an election against servers with more transactions. So the order is: make all earlier
+    /// transactions durable, save the new epoch, then log its first transaction.
     fn log_history(&mut self, out: &mut Effects) {
         self.stage = Stage::Logging;
         let (end, _) = self.next_part();
@@ -599,7 +598,7 @@ impl Learner {
         self.check_logged(out);
     }
 
-    /// Returns the last transaction that may be logged before `currentEpoch` must change, and the epoch to save then.
+    /// Returns the last transaction that may be logged under the saved `currentEpoch`, and the epoch to save next.
     fn next_part(&self) -> (Zxid, Epoch) {
         let current = self.own.current_epoch;
         let index = self

@@ -13,8 +13,8 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// Newer configuration that this server knows only from other servers. Decisions do not need a quorum of this
-    /// configuration, but a server elected by its voters may lead.
+    /// A newer configuration that this server has only seen reported by other servers. Decisions do not need a quorum
+    /// of it, but a server elected by its voters may lead.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the members may change.
     is_dynamic: bool,
@@ -100,7 +100,7 @@ impl Members {
             .collect()
     }
 
-    /// The members that are observers in all known configurations to which they belong.
+    /// The members that are observers in every known configuration that lists them.
     #[must_use]
     pub(crate) fn known_observers(&self) -> BTreeSet<Sid> {
         self.known()
@@ -112,9 +112,9 @@ impl Members {
     /// Forgets a configuration change whose transaction is not in the log, which ends with `last`. Returns whether a
     /// change was forgotten.
     ///
-    /// This is safe, because a committed change is never lost: a server without it would find a voter with a longer
-    /// history in every quorum, and could not become the leader. Java ZooKeeper continues to require a quorum of the
-    /// forgotten configuration, which can leave an ensemble without a leader.
+    /// This cannot lose a committed change: every quorum would include a voter with a longer history, so a server
+    /// lacking the change could not become leader. Java ZooKeeper continues to require a quorum of the unlogged
+    /// configuration, which can leave an ensemble without a leader.
     pub fn forget_unlogged(&mut self, last: Zxid) -> bool {
         let is_unlogged = |config: &mut Arc<QuorumConfig>| {
             let change = Zxid(config.version.0);
@@ -150,13 +150,12 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether to accept the committed configuration of another server, which has the given version. This
-    /// version must be higher than that of this server's committed configuration. `own` is the configuration version in
-    /// this server's data.
+    /// Returns whether to accept another server's committed configuration. Its `version` must be higher than that of
+    /// this server's committed configuration. `own` is the configuration version in this server's data.
     ///
-    /// A configuration older than `own` is ignored, unless `own` is the version of a change that is not known to be
-    /// committed. Without this rule, a server that has left the ensemble could be restarted with a configuration
-    /// without a version, and form the old ensemble again with servers that missed the change.
+    /// A configuration older than `own` is ignored, unless `own` belongs to a possibly uncommitted change. Otherwise, a
+    /// server that has left the ensemble and restarts with an unversioned configuration could re-form the old ensemble
+    /// with servers that missed the change.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -196,8 +195,8 @@ impl Members {
         self.configs().all(|config| config.contains_quorum_where(&has))
     }
 
-    /// Like [`Members::all_quorums`], except that `survivor` alone is a quorum of a configuration with two voters if
-    /// the other voter is gone, because the oracle permits it to decide alone.
+    /// Like [`Members::all_quorums`], but with the oracle's permission: in a two-voter configuration, `survivor` alone
+    /// counts as a quorum if the other voter is gone.
     ///
     /// Source: `QuorumOracleMaj.containsQuorum`.
     pub(crate) fn all_quorums_for_survivor(
@@ -232,9 +231,9 @@ fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bo
     has_two_voters(config) && config.is_participant(survivor) && voters.all(|sid| sid == survivor || is_gone(sid))
 }
 
-/// Returns whether the leader may keep its role under a new configuration. It must still be a voter, and other servers
-/// must reach it at the same addresses. If the leader was not in the previous configuration, the other servers already
-/// use its addresses from the new one.
+/// Returns whether the leader may keep its role under a new configuration. It must still be a voter, and its addresses
+/// must not have changed. A leader that was not in the previous configuration is already being reached at its new
+/// addresses.
 ///
 /// Source: `Leader.getDesignatedLeader`.
 pub(crate) fn may_stay(leader: Sid, before: &QuorumConfig, after: &QuorumConfig) -> bool {
@@ -281,8 +280,8 @@ mod tests {
         assert!(!members.forget_unlogged(Zxid::ZERO));
     }
 
-    /// Found by the simulator: a server that had left the ensemble was restarted with a configuration without a
-    /// version. It connected to a server that had missed the change, and the two formed the old ensemble again.
+    /// Found by the simulator: a server that had left the ensemble was restarted with an unversioned configuration. It
+    /// connected to a server that had missed the change, and the two re-formed the old ensemble.
     #[test]
     fn configurations_older_than_the_own_data_are_ignored() {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);

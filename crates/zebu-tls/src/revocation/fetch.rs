@@ -18,8 +18,7 @@ pub(super) enum Answer {
     Unchanged,
     List {
         bytes: Bytes,
-        /// `Last-Modified` date of the list. The next request contains this date, so an unchanged list is not sent
-        /// again.
+        /// The list's `Last-Modified` date. Sent with the next request, to avoid downloading an unchanged list again.
         last_modified: Option<String>,
     },
 }
@@ -28,7 +27,7 @@ pub(super) enum Answer {
 const STATUS_BYTES_MAX: usize = 64 << 10;
 
 /// Downloads a revocation list. If `last_modified` is set, the server sends the list only if it has changed since that
-/// date. An error contains the reason.
+/// date. On failure, returns the reason.
 ///
 /// Does not follow redirects. The caller has to set a time limit.
 pub(super) async fn get(url: &str, last_modified: Option<&str>) -> Result<Answer, String> {
@@ -51,7 +50,7 @@ pub(super) async fn get(url: &str, last_modified: Option<&str>) -> Result<Answer
     })
 }
 
-/// Sends a request to an OCSP responder, and returns its response. An error contains the reason.
+/// Sends a request to an OCSP responder, and returns its response or the reason for the failure.
 ///
 /// Does not follow redirects. The caller has to set a time limit.
 pub(super) async fn ask(url: &str, question: Bytes) -> Result<Bytes, String> {

@@ -1,8 +1,8 @@
 //! Detects revoked certificates, either with revocation lists (CRLs) or by asking OCSP responders.
 //!
-//! As in Java ZooKeeper with `crl=true`, a certificate is refused unless a valid revocation list from its authority
-//! shows that the certificate is not revoked. The lists are in a file, or are downloaded from the distribution points
-//! that certificates name.
+//! As in Java ZooKeeper with `crl=true`, a certificate is refused unless a valid revocation list from its issuer shows
+//! that it is not revoked. The lists are read from a file, or downloaded from the distribution points named in
+//! certificates.
 
 mod fetch;
 mod points;
@@ -76,8 +76,8 @@ impl List {
         Ok(lists.into_iter().map(Arc::new).collect())
     }
 
-    /// Parses several revocation lists in PEM format, or a single one in DER format. If a list has the name of one of
-    /// `authorities`, an authority with this name must have signed the list. An error contains the reason.
+    /// Parses several revocation lists in PEM format, or a single one in DER format. If a list names one of
+    /// `authorities` as its issuer, it must be signed by an authority of that name. On failure, returns the reason.
     fn parse(bytes: &[u8], authorities: &[CertificateDer<'_>]) -> Result<Vec<Self>, String> {
         const SEQUENCE: u8 = 0x30;
         if bytes.first() == Some(&SEQUENCE) {

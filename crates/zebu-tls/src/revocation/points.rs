@@ -1,8 +1,8 @@
 //! Distribution points: the URLs in certificates from which revocation lists can be downloaded.
 //!
-//! Handshakes never wait for a download. The distribution points in this side's own certificates and in those of
-//! trusted authorities are known from the start. If a peer's certificate names a new distribution point, the peer is
-//! refused until the list has been downloaded.
+//! Handshakes never wait for a download. Distribution points named in our own certificates or in those of trusted
+//! authorities are known at startup. If a peer's certificate names a new one, the peer is refused until that list has
+//! been downloaded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,20 +20,19 @@ use super::fetch::{self, Answer};
 use super::{List, block_on};
 use crate::plain_form;
 
-/// Maximum number of distribution points. Only trusted authorities can add new ones, through the certificates that they
-/// issue.
+/// Maximum number of distribution points. New ones come only from certificates issued by trusted authorities.
 const POINTS_MAX: usize = 32;
-/// Maximum number of authorities whose signatures on downloaded lists are checked.
+/// Maximum number of authorities remembered for verifying the signatures on downloaded lists.
 const AUTHORITIES_MAX: usize = 1024;
 /// Maximum length of an address.
 const URL_BYTES_MAX: usize = 2048;
 /// Time between two downloads of a list.
 const REFRESH: Duration = Duration::from_secs(5 * 60);
-/// Time until the next attempt after a failed download.
+/// Delay before a failed download is retried.
 const RETRY: Duration = Duration::from_secs(30);
 /// Time limit for a download.
 const DOWNLOAD_MAX: Duration = Duration::from_secs(15);
-/// Time limit for the initial download of all revocation lists, which delays the start of the server.
+/// Time limit for the initial download of all revocation lists. Server startup waits for this download.
 const FIRST_MAX: Duration = Duration::from_secs(5);
 
 /// All known distribution points, by address.
@@ -58,8 +57,8 @@ struct Point {
 }
 
 impl Points {
-    /// Adds the distribution points in these certificates. The certificates must be trusted, because this machine sends
-    /// requests to the addresses that they contain.
+    /// Adds the distribution points named in these certificates. Pass only trusted certificates, because requests will
+    /// be sent to those URLs.
     pub(crate) fn add<'a>(&self, certificates: impl IntoIterator<Item = &'a CertificateDer<'a>>) {
         let certificates = certificates.into_iter();
         for url in certificates
@@ -89,7 +88,7 @@ impl Points {
     }
 
     fn add_authority(&self, certificate: &CertificateDer<'_>) {
-        // The library cannot check signatures with certificates of X.509 version 1.
+        // The library cannot verify signatures using an X.509 version 1 certificate.
         if !plain_form::may_issue(certificate) || EndEntityCert::try_from(certificate).is_err() {
             return;
         }
@@ -147,7 +146,7 @@ impl Points {
         let list = answer.and_then(|answer| match answer {
             Answer::Unchanged => Ok(None),
             Answer::List { bytes, last_modified } => {
-                // Handshakes use the lock too, so do not hold it while a long list is parsed.
+                // Handshakes also need this lock, so do not hold it while parsing a long list.
                 let authorities = self.authorities.lock().clone();
                 let lists = List::parse(&bytes, &authorities)?;
                 Ok(lists.into_iter().next().map(|list| (list, last_modified)))

@@ -23,11 +23,11 @@ use super::status::{CertificateId, Request, Standing, Status};
 
 /// Maximum number of certificates whose status is cached.
 const CERTIFICATES_MAX: usize = 10_000;
-/// Time for which a response is reused before the responder is asked again.
+/// How long a response is reused before the responder is asked again.
 const REFRESH: Duration = Duration::from_secs(60);
-/// Time until the next request after a failed one, if no earlier response can be used.
+/// Delay before a failed request is retried, if there is no usable cached response.
 const RETRY: Duration = Duration::from_secs(5);
-/// Time limit for a response. TLS handshakes wait for the response, so their own time limits must be longer.
+/// Time limit for a response. TLS handshakes wait for the response, so their timeout must be longer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// `id-ad-ocsp`: marks the address of an OCSP responder in a certificate.
 const OCSP: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1");
@@ -41,7 +41,7 @@ pub(crate) enum Unconfirmed {
     Undecided(String),
 }
 
-/// Cache of the certificate statuses that OCSP responders have returned.
+/// Cache of certificate statuses returned by OCSP responders.
 #[derive(Debug, Default)]
 pub(crate) struct Responders {
     statuses: Mutex<Statuses>,
@@ -78,8 +78,7 @@ struct Memory {
 
 impl Responders {
     /// Asks OCSP responders whether any of these certificates was revoked. Each certificate is paired with its issuer's
-    /// certificate. The certificates must be trusted, because this machine sends requests to the addresses that they
-    /// contain.
+    /// certificate. Pass only trusted certificates, because requests are sent to the URLs in them.
     ///
     /// # Errors
     /// If a certificate was revoked, or no responder could say whether it was.
@@ -88,8 +87,8 @@ impl Responders {
         issued: Vec<(CertificateDer<'static>, CertificateDer<'static>)>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<(), Unconfirmed> {
-        // The requests continue if this future is dropped because a handshake takes too long. Otherwise, every further
-        // handshake would wait for the same silent responder again.
+        // The requests keep running even if a handshake times out and drops this future. Otherwise, every later
+        // handshake would wait for the same unresponsive responder again.
         let requests = issued.into_iter().map(|(certificate, issuer)| {
             let this = self.clone();
             tokio::spawn(async move { this.ask(&certificate, &issuer, &algorithms).await })
@@ -179,8 +178,8 @@ impl Memory {
             Err(reason) => {
                 self.status = self.status.filter(|old| !old.has_expired(now));
                 self.failure = reason;
-                // A responder that does not reply delays connections, so ask it less often while an earlier response
-                // can be used.
+                // An unresponsive responder delays connections, so retry less often while a cached response is still
+                // usable.
                 let pause = if self.status.is_some() { REFRESH } else { RETRY };
                 self.due = Some(Instant::now() + pause);
             }

@@ -1,5 +1,5 @@
 //! RSA signatures with SHA-1. As in Java ZooKeeper, they are accepted on OCSP responses and revocation lists, because
-//! the certificates of some authorities could not be checked otherwise. They are not accepted on certificates.
+//! some authorities' certificates could not otherwise be checked for revocation. They are not accepted on certificates.
 
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use der::Decode;

@@ -11,8 +11,8 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use super::rsa_sha1::RSA_SHA_1;
 
-/// Maximum tolerated difference between the clocks of this machine and a responder. Source: `MAX_CLOCK_SKEW` in
-/// `OCSPResponse` of the JDK.
+/// Maximum tolerated clock skew between this machine and a responder. Source: `MAX_CLOCK_SKEW` in the JDK's
+/// `OCSPResponse`.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(15 * 60);
 /// A response may contain certificates for verifying its signature. At most this many of them are tried.
 const SIGNERS_MAX: usize = 8;
@@ -33,7 +33,7 @@ pub(super) struct CertificateId {
 }
 
 impl CertificateId {
-    /// Returns the id of `certificate`, which `issuer` has issued. Returns `None` if either certificate cannot be read.
+    /// Returns the id of `certificate`, issued by `issuer`. Returns `None` if either certificate cannot be parsed.
     pub(super) fn new(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
         let (_, issuer) = x509_parser::parse_x509_certificate(issuer).ok()?;
@@ -111,8 +111,8 @@ pub(super) struct ResponseBytes {
 /// `BasicOCSPResponse`
 #[derive(Clone, Debug, Sequence)]
 pub(super) struct Signed {
-    /// The signed part of the response, which contains [`Answers`]. Encoding it again returns exactly the bytes that
-    /// were signed, because DER allows only one encoding.
+    /// The signed part of the response, which contains [`Answers`]. Re-encoding it yields exactly the signed bytes,
+    /// because DER allows only one encoding.
     pub(super) answers: Any,
     pub(super) algorithm: Any,
     pub(super) signature: BitString,
@@ -157,15 +157,15 @@ pub(super) enum Standing {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     pub(super) standing: Standing,
-    /// Time at which the status was known to be correct, relative to the start of 1970.
+    /// When the status was known to be correct, as time since the Unix epoch.
     pub(super) issued: Duration,
-    /// Time until which the status may be used, relative to the start of 1970.
+    /// When the status expires, as time since the Unix epoch.
     expires: Duration,
 }
 
 impl Status {
-    /// Reads the response to a request for the certificate `id`, which `issuer` has issued. An error contains the
-    /// reason why the response is not accepted.
+    /// Parses the OCSP response for the certificate `id`, issued by `issuer`. If the response is not accepted, returns
+    /// the reason.
     pub(super) fn read(
         response: &[u8],
         id: &CertificateId,

@@ -13,7 +13,7 @@ use zebu_proto::Secret;
 use super::{Contents, KeyForm, KeyMaterial, Problem, SealedKey};
 use crate::validity::{Lifetime, Validity};
 
-/// Maximum number of certificates that are sent to peers. OpenSSL and the JDK refuse longer chains.
+/// Maximum length of the certificate chain sent to peers. OpenSSL and the JDK refuse longer chains.
 const CHAIN_LENGTH_MAX: usize = 10;
 
 /// A private key and its certificate.
@@ -133,7 +133,7 @@ fn names_itself(certificate: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == certificate.subject().as_raw()
 }
 
-/// Returns whether `issuer` can have issued `certificate`. The names must match. If both certificates have a key
+/// Returns whether `issuer` could have issued `certificate`. The names must match. If both certificates have a key
 /// identifier, the identifiers must match too, because a renewed authority often keeps its name.
 fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let own = issuer

@@ -1,10 +1,10 @@
-//! Encodes parts of a key store in DER, the format that the libraries for decrypting keys expect.
+//! Encodes parts of a key store in DER, as the key decryption libraries expect.
 
 use x509_parser::asn1_rs::{Length, ToDer as _};
 
 /// Tag of an octet string.
 pub(super) const OCTETS: u8 = 0x04;
-/// Tag of a context-specific element with the number 0.
+/// Tag of the context-specific element `[0]`.
 pub(super) const FIELD_0: u8 = 0xa0;
 
 pub(super) fn sequence(parts: &[&[u8]]) -> Vec<u8> {

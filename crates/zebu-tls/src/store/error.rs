@@ -3,12 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// A key store that cannot be used. The message names the file, describes the problem, and says how to fix it. It never
+/// Error for an unusable key store. The message names the file, describes the problem, and says how to fix it. It never
 /// contains keys or passwords.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
 pub struct StoreError {
-    /// Path of the file that has the problem: the key store, or the file that contains its password.
+    /// Path of the affected file: the key store or its password file.
     pub path: PathBuf,
     /// The problem.
     pub problem: Problem,

@@ -12,8 +12,7 @@ use super::{Certificate, Contents, KeyForm, Problem, SealedKey};
 
 /// String that is hashed together with the password for the checksum.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
-/// Length of a SHA-1 hash. The checksums of the file and of its keys have this length, and so does the salt of each
-/// key.
+/// Length of a SHA-1 hash. Also the length of the file checksum, and of each key's checksum and salt.
 const HASH_BYTES: usize = 20;
 
 pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem> {
@@ -67,7 +66,7 @@ pub(super) fn open_key(sealed: &[u8], password: &Secret) -> Result<PrivateKeyDer
     }
 }
 
-/// Returns the SHA-1 hash of these parts, one after the other.
+/// Returns the SHA-1 hash of the concatenated parts.
 fn hash(parts: &[&[u8]]) -> [u8; HASH_BYTES] {
     let mut hash = Sha1::new();
     for part in parts {

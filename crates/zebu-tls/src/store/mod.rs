@@ -1,8 +1,8 @@
 //! Key stores and trust stores: files in PKCS12, JKS or PEM format.
 //!
-//! The content determines the format, as in Java, so a PKCS12 file called `server.jks` can be read. Java's restrictions
-//! on keys in PEM files (`PemReader`) do not apply: all encryptions of OpenSSL are accepted, and so are the older forms
-//! of RSA and elliptic-curve keys.
+//! As in Java, the format is detected from the content, so a PKCS12 file called `server.jks` can be read. Java's
+//! restrictions on PEM keys (`PemReader`) do not apply: all of OpenSSL's encryption schemes are accepted, as are the
+//! older RSA and elliptic-curve key formats.
 
 mod chain;
 mod der;
@@ -39,7 +39,7 @@ pub struct KeyMaterial {
     pub name: String,
     /// Names of other private keys in the store, which are not used.
     pub unused: Vec<String>,
-    /// Whether a password is set although the key is in a PEM file without encryption.
+    /// Whether a password is configured even though the key is in an unencrypted PEM file.
     pub has_unused_password: bool,
 }
 
@@ -147,7 +147,7 @@ struct SealedKey {
 }
 
 enum KeyForm {
-    /// A key that is not encrypted itself. The password of its store has already been checked.
+    /// A key with no encryption of its own. The store's password has already been checked.
     Plain(PrivateKeyDer<'static>),
     /// A PEM key without encryption.
     PlainPem(PrivateKeyDer<'static>),

@@ -56,7 +56,8 @@ fn form(tag: &str, encrypted: bool, der: &[u8]) -> KeyForm {
     }
 }
 
-/// Removes what OpenSSL writes after the certificate in a block `TRUSTED CERTIFICATE`. Java ignores it too.
+/// Strips the trust settings that OpenSSL appends to the certificate in a `TRUSTED CERTIFICATE` block. Java ignores
+/// them too.
 fn without_trust_settings(mut der: Vec<u8>) -> Vec<u8> {
     let after = Any::from_der(&der).map_or(0, |(after, _)| after.len());
     der.truncate(der.len() - after);

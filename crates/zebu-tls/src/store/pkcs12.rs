@@ -13,10 +13,10 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
         return Err(Problem::Truncated);
     }
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.reveal()).map_err(|error| problem(&error, password))?;
-    // Java marks trusted certificates, but OpenSSL does not. If nothing is marked and the file has no private key, all
-    // its certificates are therefore trusted. If the file has a key, the unmarked certificates are the chain of this
-    // key. They are not trusted: if the chain contained a public authority, every certificate issued by that authority
-    // would be accepted.
+    // Java marks trusted certificates, but OpenSSL does not. So if nothing is marked and the file has no private key,
+    // trust all its certificates. If the file has a key, the unmarked certificates are that key's chain and are not
+    // trusted: the chain may include a public authority, and every certificate from that authority would then be
+    // accepted.
     let all_are_trusted = archive.keys.is_empty() && archive.certs.iter().all(|bag| !bag.trusted);
     let keys = archive.keys.into_iter().enumerate().map(|(index, bag)| SealedKey {
         name: bag.friendly_name.unwrap_or_else(|| format!("key {}", index + 1)),
@@ -32,8 +32,8 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
     })
 }
 
-/// Decrypts an `EncryptedPrivateKeyInfo`. The library can read keys of this form in PKCS12 files, so this function
-/// builds such a file around the key.
+/// Decrypts an `EncryptedPrivateKeyInfo`. The library can read such keys from PKCS12 files, so this function wraps the
+/// key in a PKCS12 file.
 pub(super) fn open_key(sealed: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, Problem> {
     const VERSION: &[u8] = &[0x02, 1, 3];
     /// 1.2.840.113549.1.7.1
@@ -58,7 +58,7 @@ fn pkcs8(der: &[u8]) -> PrivateKeyDer<'static> {
     PrivateKeyDer::from(PrivatePkcs8KeyDer::from(der.to_vec()))
 }
 
-/// Returns whether the file is shorter than the length field at its beginning says.
+/// Returns whether the file is shorter than its leading length field claims.
 fn is_cut_off(bytes: &[u8]) -> bool {
     Header::from_der(bytes)
         .is_ok_and(|(rest, header)| header.length().definite().is_ok_and(|length| rest.len() < length))

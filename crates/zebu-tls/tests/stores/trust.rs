@@ -41,8 +41,8 @@ fn every_certificate_of_a_pem_file_is_trusted() {
     );
 }
 
-/// OpenSSL appends its trust settings to such a certificate. Without them, the certificate equals the one that a peer
-/// presents.
+/// OpenSSL appends trust settings to a `TRUSTED CERTIFICATE`. Once they are stripped, the certificate is identical to
+/// the one a peer presents.
 #[test]
 fn certificate_with_trust_settings_of_openssl_is_an_ordinary_one() {
     let load = |name| store(name, "").load_authorities().unwrap();

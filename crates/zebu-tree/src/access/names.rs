@@ -1,4 +1,4 @@
-//! Checks the identities in ACL entries of the schemes `sasl` and `x509`.
+//! Validates the identities in `sasl` and `x509` ACL entries.
 
 /// Characters that must be escaped in an attribute value of a distinguished name.
 const ESCAPED: &str = ",+<>;\"";
@@ -29,7 +29,7 @@ const TYPES: [&str; 21] = [
     "SERIALNUMBER",
 ];
 
-/// Returns whether `name` is valid in an ACL entry of the scheme `sasl`: `name`, `name@REALM` or `name/host@REALM`.
+/// Returns whether `name` is valid in a `sasl` ACL entry: `name`, `name@REALM` or `name/host@REALM`.
 ///
 /// Source: `org.apache.zookeeper.server.auth.KerberosName`.
 pub(super) fn is_principal(name: &str) -> bool {
@@ -39,7 +39,7 @@ pub(super) fn is_principal(name: &str) -> bool {
     parts.matches('/').count() <= 1 && !realm.contains(['/', '@'])
 }
 
-/// Returns whether `name` is valid in an ACL entry of the scheme `x509`, which contains the subject of a certificate.
+/// Returns whether `name` is a certificate subject that is valid in an `x509` ACL entry.
 ///
 /// Source: `javax.security.auth.x500.X500Principal`. Java also accepts some spellings that it never produces itself.
 /// They are valid here too, but match no client.

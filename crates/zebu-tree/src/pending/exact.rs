@@ -1,4 +1,4 @@
-//! Prepares transactions that write exactly the given values. Needed to restore the tree of a snapshot.
+//! Prepares transactions that write exactly the given values. Used to restore the tree from a snapshot.
 
 use alloc::vec::Vec;
 
@@ -10,9 +10,8 @@ use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Tree, digest, quota};
 
 impl Pending {
-    /// Returns one transaction that makes all `changes`, without checking permissions or quotas. The versions in the
-    /// changes are used as they are. A create raises the child counter of the parent to the given value, but always by
-    /// at least 1.
+    /// Returns one transaction that makes all `changes`, without checking permissions or quotas. Versions are written
+    /// as given. A create raises the parent's child counter to the given value, and always by at least 1.
     ///
     /// Changes that are no longer possible are left out, for example because a node has expired in the meantime. If no
     /// change is left, returns `None` and does not use the zxid.

@@ -64,9 +64,9 @@ impl Pending {
 
     /// Adds everything below the nodes at `paths`.
     ///
-    /// An ephemeral node can have children if it was created as another type, under other settings of the server.
-    /// Java servers delete only the listed nodes, and keep nodes without a parent in memory until they restart. So the
-    /// transaction must list the children, too.
+    /// An ephemeral node can have children if it was created as a different node type under different server settings.
+    /// The transaction must list the children too: Java servers delete only the listed nodes, and would keep the
+    /// orphans in memory until they restart.
     fn with_descendants(&self, tree: &Tree, paths: Vec<String>) -> Vec<String> {
         let has_children = |path: &String| match self.find(path) {
             Some(record) => record.state.as_ref().is_some_and(|state| state.children > 0),

@@ -79,7 +79,7 @@ impl Write for Measured {
     }
 }
 
-/// Replies that share a list need additional memory, because the tree does not contain the list.
+/// The tree does not store the list, so a list shared by replies counts as additional memory.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

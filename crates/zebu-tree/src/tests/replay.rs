@@ -52,7 +52,8 @@ fn replayed_delete_of_a_recreated_node_counts_its_descendants() {
     assert_eq!(bench.tree.digest(), digest);
 }
 
-/// Like `DataTree.updateQuotaForPath` in Java, the server records the usage even if the limited path does not exist.
+/// Like Java's `DataTree.updateQuotaForPath`, the server records usage even if the path that the quota applies to does
+/// not exist.
 #[test]
 fn quota_of_a_missing_path_starts_at_zero() {
     let mut bench = Bench::new(Settings::default());
@@ -125,8 +126,8 @@ fn usage_of_the_root_is_counted_when_its_node_is_created() {
     assert_eq!(usage(&bench.tree, ""), (6, 8));
 }
 
-/// Regression test: after a client had written 900 KB to a `zookeeper_stats` node, every write in the subtree with that
-/// quota took 75 ms. A single request can contain 45,000 writes, and so could take almost an hour.
+/// Regression test: after a client wrote 900 KB to a `zookeeper_stats` node, every write under that quota took 75 ms. A
+/// single request can contain 45,000 writes, so it could take almost an hour.
 #[test]
 fn usage_node_written_by_a_client_is_shortened() {
     let mut bench = Bench::new(Settings::default());
@@ -142,7 +143,7 @@ fn usage_node_written_by_a_client_is_shortened() {
     assert_eq!(stats.data().as_bytes(), b"count=7,bytes=-9223372036854775808");
 }
 
-/// Regression test: each creation of a `zookeeper_stats` node counted the whole subtree, which took 10 ms for 100,000
+/// Regression test: creating a `zookeeper_stats` node always recounted the whole subtree, which took 10 ms for 100,000
 /// nodes.
 #[test]
 fn cached_subtree_sizes_follow_changes() {
@@ -188,8 +189,8 @@ fn name_that_begins_like_quota_is_not_a_quota() {
     assert_eq!(stats.data().as_bytes(), b"data");
 }
 
-/// The transaction that closes the session does not list the session's nodes. Its replay must not delete a node that
-/// was created again later and no longer belongs to the session.
+/// The close-session transaction does not list the session's nodes. Replaying it must not delete a node that was later
+/// recreated and no longer belongs to the session.
 #[test]
 fn create_replayed_onto_a_recreated_node_resets_it() {
     let mut bench = Bench::new(Settings {
@@ -219,8 +220,8 @@ fn create_replayed_onto_a_recreated_node_resets_it() {
     assert_eq!((bench.tree.digest(), bench.tree.data_bytes()), (digest, bytes));
 }
 
-/// Returns a tree from a snapshot in which `/lock` refers to an ACL that the snapshot lacks. A Java server has written
-/// the ACL table before the node was created, and the node afterwards.
+/// Returns a tree loaded from a snapshot in which `/lock` refers to a missing ACL. This happens when a node is created
+/// after a Java server has written the ACL table, but before it has finished writing the nodes.
 fn with_unknown_acl() -> Tree {
     let mut loader = Loader::new(Settings::default());
     for (path, acl_key) in [("", -1), ("/lock", 9)] {
@@ -270,7 +271,7 @@ fn node_whose_acl_is_missing_from_the_snapshot_is_closed_until_the_log_sets_the_
     }
 }
 
-/// A node can be ephemeral and have children if it was created as another type, under other settings of the server.
+/// An ephemeral node can have children if it was created as a different node type under different server settings.
 #[test]
 fn closing_a_session_deletes_everything_below_its_nodes_on_all_servers() {
     for close_session_txn in [true, false] {

@@ -2,9 +2,9 @@
 //!
 //! * [`agree`]: the tree produces the same transactions, results, events and states as the [`twin`], with any number of
 //!   transactions in flight.
-//! * [`replay`]: applying transactions again to any later state leads to the same final state.
+//! * [`replay`]: replaying transactions onto any later state produces the same final state.
 //! * [`capture`]: a snapshot equals the state at its zxid, whatever changes while the snapshot is read.
-//! * [`restore`]: restoring a snapshot over any other tree leads to the tree of the snapshot.
+//! * [`restore`]: restoring a snapshot over any other tree reproduces the snapshot's tree.
 //!
 //! A failure prints its seed. `TREE_SEED=<seed>` runs only that seed, `TREE_RUNS=<n>` changes the number of seeds.
 #![allow(clippy::unwrap_used, reason = "a test")]

@@ -1,4 +1,4 @@
-//! Random requests. They use few different paths and values, so that they often conflict.
+//! Random requests. They draw on only a few paths and values, so they often conflict.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -42,7 +42,7 @@ impl Random {
         (self.next() % end as u64) as usize
     }
 
-    /// Returns `true` in one of `n` calls on average.
+    /// Returns `true` with probability 1/`n`.
     pub(crate) fn one_in(&mut self, n: usize) -> bool {
         self.below(n) == 0
     }
@@ -138,7 +138,7 @@ pub(crate) fn path(random: &mut Random, quotas: QuotaNodes) -> String {
     for _ in 0..=random.below(3) {
         path.push('/');
         if random.one_in(6) {
-            // Enough names for a parent to have so many children that they are stored in a hash table.
+            // Use enough distinct names that a parent's children can end up in a hash table.
             path.push_str(&random.below(30).to_string());
         } else {
             path.push_str(random.pick(&NAMES));

@@ -69,8 +69,8 @@ fn replay_onto_any_later_state_gives_the_same_result() {
 fn dump(tree: &Tree, quotas: QuotaNodes) -> Dump {
     match quotas {
         QuotaNodes::Fixed => Dump::of(tree),
-        // The usage can depend on changes that were made while the quota had no limits, or while another quota was
-        // closer to the changed node. A replay does not reproduce such usage, neither here nor in Java ZooKeeper.
+        // Recorded usage can depend on changes made while the quota had no limits, or while a nested quota covered the
+        // changed node. Replay does not reproduce such usage, either here or in Java ZooKeeper.
         QuotaNodes::Free => Dump::of(tree).without_usage(),
     }
 }

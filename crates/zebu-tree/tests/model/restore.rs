@@ -222,7 +222,7 @@ fn create(path: &str, mode: CreateMode, ttl_ms: i64) -> Request<'_> {
     })
 }
 
-/// A tree with a queue from which all ten nodes were deleted again.
+/// A tree with a queue to which ten nodes were added and then all deleted.
 fn with_used_queue(settings: Settings) -> Tree {
     let mut server = Server::new(Tree::new(settings));
     server.run(&create("/queue", CreateMode::Persistent, -1));
@@ -292,8 +292,8 @@ fn limits_of_quotas_become_readable_for_old_java_servers() {
     assert_eq!(String::from_utf8(data.unwrap()).unwrap(), "count=5,bytes=-1");
 }
 
-/// Returns the tree of a snapshot that contains the initial nodes and these nodes. Each node has a path, an owner
-/// field, and the key of its ACL. The snapshot lacks all ACLs except the open one.
+/// Returns the tree from a snapshot that contains the initial nodes plus `nodes`. Each entry is a path, an owner field
+/// and an ACL id. The snapshot contains only the open ACL.
 fn loaded(nodes: &[(&str, u64, i64)]) -> Tree {
     let mut loader = zebu_tree::Loader::new(Settings::default());
     let initial = ["", "/zookeeper", "/zookeeper/quota"].map(|path| (path, 0, OPEN));
@@ -327,8 +327,7 @@ fn ttl_nodes_are_restored_by_a_server_that_does_not_know_them() {
     assert_eq!(server.tree.hidden_ttl_nodes(), 2);
     assert!(server.tree.node("/ttl/child").is_some());
     assert!(server.tree.node("/ephemeral").is_none());
-    // The restore writes both times to live in the current format. This must not count as a difference from the
-    // snapshot.
+    // The restore writes both TTLs in the current format. This must not count as a difference from the snapshot.
     assert!(server.restore(wanted(), &mut Random::new(1)).is_empty());
 }
 

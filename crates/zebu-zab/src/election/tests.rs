@@ -143,9 +143,8 @@ fn servers_without_a_vote_are_answered_but_not_counted() {
     assert_eq!(out, vec![]);
 }
 
-/// Found by the simulator: server 4 was a voter only in a configuration change that might not be committed. No other
-/// server had a longer history. The servers that did not know the change rejected votes for server 4, so no leader was
-/// ever elected.
+/// Found by the simulator: server 4 was a voter only in a possibly uncommitted configuration, and no other server had a
+/// longer history. Servers unaware of that configuration rejected votes for server 4, so no leader was ever elected.
 #[test]
 fn a_voter_of_an_uncommitted_change_can_be_elected() {
     let mut next = QuorumConfig::clone(members().committed());
@@ -171,9 +170,9 @@ fn a_voter_of_an_uncommitted_change_can_be_elected() {
     assert!(out.iter().any(|outgoing| outgoing.to == Sid(4)), "it is told");
 }
 
-/// One server still knows a configuration change that was lost when its leader failed. The other servers continue
-/// without the change. In Java ZooKeeper, that server would still require a quorum of the lost configuration, so it
-/// would never rejoin.
+/// One server still remembers a configuration change that was lost when the leader proposing it failed. The other
+/// servers continue without the change. In Java ZooKeeper, that server would still require a quorum of the lost
+/// configuration, so it would never rejoin.
 #[test]
 fn a_change_unknown_to_others_does_not_keep_a_server_from_the_leader() {
     let mut next = QuorumConfig::default();

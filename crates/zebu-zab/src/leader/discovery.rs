@@ -1,4 +1,4 @@
-//! Discovery: the servers of a quorum report the epochs that they have accepted, and then accept a higher one.
+//! Discovery: a quorum of servers report their accepted epochs, and then accept a higher one.
 
 use super::reconfiguration::RETIRED;
 use super::*;
@@ -6,16 +6,15 @@ use super::*;
 /// The last usable epoch. Zxids of later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
-/// Highest epoch that the version of a configuration may have. A higher epoch must be an operator's mistake, for
-/// example in a file name that contains the version. An ensemble with an election every second reaches this epoch after
-/// 34 years.
+/// Highest epoch allowed in a configuration's version. Anything higher must be an operator error, such as a wrong
+/// version in a file name. Even with an election every second, reaching this epoch takes 34 years.
 const CONFIG_EPOCH_MAX: Epoch = Epoch(1 << 30);
 
-/// Returns the lowest epoch that a leader may begin. `accepted` is the last epoch that this leader has accepted.
+/// Returns the lowest epoch that a new leader may use. `accepted` is the last epoch that the leader accepted.
 ///
-/// The epoch must also be higher than that of every known configuration. After a restore from a backup, or if the data
-/// directories were emptied, the configuration files may be newer than the data. The version of a configuration is the
-/// zxid of its transaction, so servers would ignore all changes made in a lower epoch.
+/// The epoch must also be higher than that of every known configuration. A configuration's version is the zxid of its
+/// transaction, so servers would ignore all changes made in a lower epoch. The configuration files can be newer than
+/// the data after a restore from a backup, or if the data directories were wiped.
 pub(super) fn first_epoch(accepted: Epoch, members: &Members) -> Epoch {
     let epochs = members.known().map(|config| Zxid(config.version.0).epoch());
     let highest = epochs
@@ -87,7 +86,7 @@ impl Leader {
         }
     }
 
-    /// Records the epoch of a voter's history. The voter is looking for a leader and has stated this epoch in its vote.
+    /// Records the epoch of a voter's history, as stated in the vote it sent while looking for a leader.
     pub(crate) fn note_history(&mut self, sid: Sid, epoch: i64) {
         self.histories.insert(sid, epoch);
     }
@@ -101,13 +100,13 @@ impl Leader {
         }
     }
 
-    /// Returns whether the voters that do not support another server form all necessary quorums.
+    /// Returns whether all required quorums are still possible without the voters that support another server.
     pub(crate) fn may_get_support(&self, members: &Members) -> bool {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }
 
-    /// Returns whether a voter may have a history of a later epoch than this leader's. Such a voter could win an
-    /// election, and its history would then replace the transactions that this leader has committed.
+    /// Returns whether a voter's history may be from a later epoch than this leader's. Such a voter could win an
+    /// election, and its history would then replace the transactions committed by this leader.
     ///
     /// If a later leader exists, this leader loses its quorum anyway. Otherwise, the other servers were restored from a
     /// backup or emptied, and only this voter still has the original data.
@@ -146,7 +145,8 @@ impl Leader {
         self.check_promises(now, out);
     }
 
-    /// Sends the new epoch to all learners that have reported their accepted epoch but not received the new one yet.
+    /// Sends the new epoch to all learners that have reported their accepted epoch and are still waiting for the new
+    /// one.
     pub(super) fn inform(&mut self, out: &mut Effects) {
         let epoch = self.epoch;
         for (id, learner) in &mut self.learners {
@@ -203,12 +203,12 @@ impl Leader {
         }
     }
 
-    /// Returns whether this server must give up the leadership because the voter `sid` has a longer history.
+    /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// This is always the case for a voter that could lead instead. A voter without weight cannot lead, so the next
-    /// election would have the same result. A server that votes only in an uncommitted configuration may have
-    /// transactions that can no longer be committed. The histories of such servers matter only if the servers without a
-    /// longer history do not form a quorum.
+    /// A voter that could lead instead always forces this server to step down. Two kinds of server do not. A
+    /// zero-weight voter cannot lead, so the next election would have the same result. A server that votes only in an
+    /// uncommitted configuration may have transactions that can no longer be committed. Their longer histories matter
+    /// only if there is no quorum without such servers.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

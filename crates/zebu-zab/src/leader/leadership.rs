@@ -1,4 +1,4 @@
-//! Checks that this server still leads, with pings and time limits, and ends its leadership.
+//! Uses pings and timeouts to check that this server is still the leader, and handles stepping down.
 
 use super::reconfiguration::RETIRED;
 use super::*;
@@ -6,10 +6,10 @@ use super::*;
 impl Leader {
     // End of the leadership.
 
-    /// Hands over the leadership. The leader stops as soon as all proposals are committed and every follower has them,
-    /// or after one tick at the latest. All followers then have the same history, and no client is left with an unknown
-    /// result. The followers notice immediately that their connections have closed, so they all start the next election
-    /// together, and it is decided in its first round.
+    /// Hands over leadership. The leader stops as soon as all proposals are committed and every follower has them, or
+    /// after one tick at the latest. All followers then have the same history, and no client is left with an unknown
+    /// result. The followers see their connections close at the same time, so they start the next election together and
+    /// decide it in the first round.
     ///
     /// The driver should stop proposing transactions ([`Leader::is_handing_over`]). Any further proposals are committed
     /// if time permits. A leader also hands over automatically when its zxid counter is about to overflow.
@@ -43,11 +43,11 @@ impl Leader {
         }
     }
 
-    // Time limits, and checks that this server still leads.
+    // Timeouts and leadership checks.
 
-    /// Starts a sync. [`LeaderEffect::Synced`] follows once all earlier proposals are committed and a quorum has
-    /// confirmed, after this call, that it still follows this leader. Until then, another leader may have committed
-    /// transactions that this server does not know.
+    /// Starts a sync. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed and a quorum has
+    /// confirmed this server's leadership since the call. Without that confirmation, another leader might have
+    /// committed transactions unknown to this server.
     pub(crate) fn sync(&mut self, id: SyncId, out: &mut Effects) {
         if self.phase != Phase::Broadcast {
             return;
@@ -161,8 +161,8 @@ impl Leader {
                 if is_behind {
                     Some((*id, "the learner did not acknowledge a proposal in time (syncLimit)"))
                 } else {
-                    // A learner that has the history sends nothing until a quorum has it too, so its silence is not an
-                    // error.
+                    // A learner that has received the history sends nothing until a quorum has received it too, so
+                    // silence is not an error.
                     let may_be_silent = learner.is_synced() && self.phase != Phase::Broadcast;
                     (learner.deadline < now && !may_be_silent)
                         .then_some((*id, "the learner was silent for too long (syncLimit)"))
@@ -173,10 +173,9 @@ impl Leader {
             self.close(id, why, out);
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
-            // Count followers that are still being synchronized too, as in `Leader.lead` of Java ZooKeeper. As long as
-            // they follow this server, no other server can get a quorum. If this server resigned, its clients would be
-            // disconnected, and the transfer of the tree would have to start again. Time limits end the connections of
-            // followers that have failed. Until then, this server may have to wait before it can commit.
+            // Also count followers that are still synchronizing, like Java's `Leader.lead`. While they follow this
+            // server, no other server can get a quorum. Resigning would disconnect the clients and restart the transfer
+            // of the tree. Failed followers eventually time out; until then, commits may be delayed.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);

@@ -24,11 +24,11 @@ use crate::history::{LogPart, Proposal, RecentHistory};
 use crate::members::{Members, may_stay};
 use crate::role_output::RoleOutput;
 
-/// Identifies a learner's connection. Numbers are never reused.
+/// Identifies a learner's connection. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerId(pub u64);
 
-/// Identifies a `sync` request. The driver chooses the number.
+/// Identifies a `sync` request. The driver chooses the id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncId(pub u64);
 
@@ -39,7 +39,7 @@ pub struct Times {
     pub tick_ms: u64,
     /// `initLimit`, in ticks: maximum duration of each phase before the epoch is established.
     pub init_limit: u64,
-    /// `syncLimit`, in ticks: maximum time that a learner may be silent.
+    /// `syncLimit`, in ticks: how long a learner may stay silent.
     pub sync_limit: u64,
 }
 
@@ -131,13 +131,13 @@ struct Learner {
     pings: VecDeque<u64>,
     /// Last ping round that the learner has answered.
     answered_round: u64,
-    /// Last transaction of the history when the learner was registered for new proposals. Once the learner has
+    /// Last transaction in the history at the time the learner was registered for new proposals. Once the learner has
     /// acknowledged `NEWLEADER`, it has all transactions up to this one.
     history_end: Zxid,
     /// Progress of sending the history to the learner. `None` once the learner has acknowledged the history.
     catch_up: Option<CatchUp>,
-    /// Configuration changes that were committed while the learner was being synchronized: the zxid of each, and the
-    /// server that should lead after it.
+    /// Configuration changes committed while the learner was synchronizing. Each entry is the change's zxid and the
+    /// server designated to lead afterwards.
     activations: Vec<(Zxid, Sid)>,
 }
 
@@ -161,7 +161,7 @@ impl Learner {
     }
 }
 
-/// A sync that waits until earlier proposals are committed and a quorum confirms that this server still leads.
+/// A sync waiting for earlier proposals to commit, and for a quorum to confirm that this server still leads.
 #[derive(Debug)]
 struct PendingSync {
     id: SyncId,
@@ -201,7 +201,7 @@ pub struct Leader {
     /// Last transaction that is durable on this server.
     flushed: Zxid,
     next_ping: Millis,
-    /// Time at which to notify the members that are not connected to this leader.
+    /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
     round: u64,
     /// The ping round in progress for a sync. `None` once a quorum has answered it.
@@ -222,8 +222,8 @@ pub struct Leader {
     is_retired: bool,
     /// Time of the first tick after the committed configuration named another leader.
     retired_since: Option<Millis>,
-    /// For each voter that this leader has synchronized, the last transaction that may be in the voter's snapshot but
-    /// not in its log. The voter has received all later transactions as proposals, so its log contains them.
+    /// For each voter synchronized by this leader, the last transaction that may be only in the voter's snapshot. All
+    /// later transactions were sent as proposals, so they are in the voter's log.
     logged_after: BTreeMap<Sid, Zxid>,
     /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
     histories: BTreeMap<Sid, i64>,
@@ -243,9 +243,9 @@ pub struct Leader {
     commits_early: bool,
 }
 
-/// Value of the zxid counter at which a leader hands over its leadership. A handover can take one and a half ticks,
-/// during which the leader's own clients continue to write. The zxids left in the epoch are enough for this: they last
-/// for more than three seconds at a million transactions per second.
+/// Zxid counter value at which a leader hands over. A handover can take one and a half ticks, during which the leader's
+/// own clients continue to write. The remaining zxids cover that time: they last more than three seconds at a million
+/// transactions per second.
 const COUNTER_END: u32 = 0xff00_0000;
 
 type Effects = Vec<RoleOutput<LeaderEffect>>;
@@ -348,7 +348,7 @@ impl Leader {
         (self.phase == Phase::Broadcast).then_some(self.epoch)
     }
 
-    /// Returns the time at which the leader began to wait for a quorum to report its accepted epochs. `None` after the
+    /// Returns when the leader began waiting for a quorum of servers to report their accepted epochs. `None` after the
     /// discovery phase.
     pub(crate) fn waits_for_epoch_since(&self) -> Option<Millis> {
         (self.phase == Phase::Discovery).then_some(self.phase_began)
@@ -426,7 +426,7 @@ impl Leader {
         self.check_retired(out);
     }
 
-    /// Resets the timeout of a learner that has received more of the tree. The transfer may take longer than
+    /// Resets a learner's timeout when the transfer of the tree makes progress. The whole transfer may take longer than
     /// `initLimit`.
     ///
     /// Source: `LearnerHandler.run`, which starts the timeout after the tree has been sent.

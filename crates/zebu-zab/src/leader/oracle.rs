@@ -36,8 +36,8 @@ impl Leader {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether the oracle's permission to decide alone applies if `other` is the other voter. It no longer
-    /// applies once `other` has the whole history.
+    /// Returns whether the oracle's permission lets this server decide without the voter `other`. The permission ends
+    /// once `other` has the whole history.
     ///
     /// A leader elected by both servers waits for the other server before the epoch begins. Java ZooKeeper does not
     /// wait, and can lose transactions that only the other server has.
@@ -54,9 +54,9 @@ impl Leader {
     /// Returns the next epoch for a server that leads alone. The server with the lower id uses even epochs, and the
     /// other server uses odd epochs.
     ///
-    /// If first one server leads alone and then the other, neither server knows the epochs that the other has used. In
-    /// Java ZooKeeper, both can then use the same epoch for different transactions, and nothing detects the conflict
-    /// when they connect again.
+    /// If the two servers take turns leading alone, neither knows which epochs the other has used. In Java ZooKeeper,
+    /// both can then use the same epoch for different transactions, and nothing detects the conflict when they
+    /// reconnect.
     pub(super) fn survivors_epoch(&self) -> Epoch {
         let is_second = self.members.voters().first().is_some_and(|first| *first < self.me);
         let is_own = self.epoch.0 % 2 == u32::from(is_second);

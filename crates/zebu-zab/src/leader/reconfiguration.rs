@@ -13,7 +13,7 @@ impl Leader {
     /// committed, every decision needs a quorum of both configurations.
     ///
     /// # Panics
-    /// Like [`Leader::propose`], and if an earlier change is not committed yet.
+    /// Panics in the same cases as [`Leader::propose`], and also if an earlier change is not committed yet.
     pub(crate) fn propose_reconfig(
         &mut self,
         proposal: Proposal,
@@ -32,8 +32,8 @@ impl Leader {
     /// Returns the servers that would acknowledge a change if it were proposed now: this server and its synchronized
     /// followers.
     ///
-    /// A follower that is an observer in the committed configuration is left out, because it becomes an observer as
-    /// soon as it receives that configuration. Java ZooKeeper counts it.
+    /// Excludes any follower that the committed configuration lists as an observer, because it will switch roles as
+    /// soon as it receives that configuration. Java ZooKeeper counts such followers.
     ///
     /// Source: `Leader.isQuorumSynced`.
     #[must_use]
@@ -111,7 +111,8 @@ impl Leader {
         leader
     }
 
-    /// Returns the server that has acknowledged the most proposals, among those that may lead with this configuration.
+    /// Of the servers eligible to lead under this configuration, returns the one that has acknowledged the most
+    /// proposals.
     fn successor(&self, config: &QuorumConfig) -> Sid {
         let candidates = self
             .learners

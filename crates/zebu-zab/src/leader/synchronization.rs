@@ -23,8 +23,8 @@ impl Leader {
         let catch_up = CatchUp::new(id, last_zxid).logged_after(logged_after);
         let catch_up = learner.catch_up.insert(catch_up);
         let mut sent = Vec::new();
-        // A learner whose last zxid equals the last committed one has the whole history. This zxid may be only the
-        // start of this epoch, which is not in `history`.
+        // A learner whose last zxid equals the last committed zxid is up to date. That zxid may just mark the start of
+        // this epoch, in which case it is not in `history`.
         let next = if last_zxid == self.last_committed {
             catch_up.begin_complete(committed, &mut sent)
         } else {
@@ -122,9 +122,9 @@ impl Leader {
     /// Returns the configuration to send with `NEWLEADER`. This is usually the last proposed one, which may come from a
     /// proposal in the history.
     ///
-    /// Observers of an established epoch receive the committed configuration, because they receive no proposals. An
-    /// observer would activate an uncommitted change and announce it to other servers, as Java observers do, although
-    /// the change may still be lost.
+    /// Once the epoch is established, observers get the committed configuration, because they never see proposals.
+    /// Given an uncommitted change, an observer would activate it and announce it to other servers, as Java observers
+    /// do, even though the change may still be lost.
     fn config_for(&self, is_observer: bool) -> &Arc<QuorumConfig> {
         if is_observer && matches!(self.phase, Phase::Broadcast) {
             self.members.committed()

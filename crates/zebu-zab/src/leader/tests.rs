@@ -416,7 +416,7 @@ fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     assert_eq!(effects[0], Effect(LeaderEffect::SendSnapshot(again)));
 }
 
-/// The only follower with the history restarts while another one receives the tree.
+/// The only up-to-date follower restarts while another follower is receiving the tree.
 #[test]
 fn a_leader_stays_while_a_quorum_is_connected_and_partly_synchronized() {
     let mut bench = Bench::leading();
@@ -482,7 +482,7 @@ fn txn(counter: i64) -> Proposal {
     proposal(zxid(1, counter))
 }
 
-/// Returns the log read that the leader requests for server 3 before it has sent any message to that server.
+/// Returns the log read that the leader requests for server 3 before sending it anything.
 const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     LogRead {
         learner: THREE,
@@ -760,7 +760,7 @@ fn a_ping_from_before_uptodate_waits_for_no_answer() {
     assert_eq!(bench.hear(TWO, &PONG), [Effect(LeaderEffect::Synced(SyncId(1)))]);
 }
 
-/// Of three servers, one is down. Another one has an empty disk, and needs longer than `initLimit` to receive the tree.
+/// One of three servers is down. Another has an empty disk, and takes longer than `initLimit` to receive the tree.
 #[test]
 fn the_transfer_of_a_large_tree_does_not_end_the_leadership() {
     let mut bench = Bench::new();

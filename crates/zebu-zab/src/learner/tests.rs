@@ -31,7 +31,7 @@ fn append(zxid: Zxid) -> Output {
     }))
 }
 
-/// A follower with a history of epoch 1 that has accepted epoch 2.
+/// A follower that has accepted epoch 2 and whose history is from epoch 1.
 struct Follower {
     learner: Learner,
     out: Effects,
@@ -109,8 +109,8 @@ fn ack(zxid: Zxid) -> Output {
     Effect(LearnerEffect::Send(LearnerMessage::Ack { zxid }))
 }
 
-/// ZOOKEEPER-3023, 3911, 4643, 4646, 4685: the history becomes durable first, and then the epoch. The acknowledgements
-/// follow.
+/// ZOOKEEPER-3023, 3911, 4643, 4646, 4685: the history is made durable first, then the epoch, and only then are
+/// acknowledgements sent.
 #[test]
 fn the_history_is_durable_before_the_epoch_and_the_epoch_before_its_acknowledgement() {
     let mut follower = Follower::new();

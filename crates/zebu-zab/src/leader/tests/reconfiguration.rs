@@ -119,7 +119,8 @@ fn a_follower_receives_a_change_committed_during_its_synchronization() {
     );
 }
 
-/// The ensemble was restored from a backup. Its configuration files were not, and contain a later change.
+/// The ensemble's data was restored from a backup, but its configuration files were not, so they contain a later
+/// change.
 #[test]
 fn an_epoch_is_higher_than_that_of_the_configuration() {
     let begins = |version| {
