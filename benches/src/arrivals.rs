@@ -46,15 +46,15 @@ pub struct Outcome {
     pub arrivals_per_second: f64,
     /// Time from connecting to the new session, in microseconds.
     pub latency_us: Latency,
-    /// CPU time of the server per new session, in microseconds. `None` if no process ids were given.
+    /// Time from starting to connect until the session is open, in microseconds.
     pub server_cpu_us_per_arrival: Option<f64>,
     /// CPU time of the generator per new session, in microseconds.
     pub generator_cpu_us_per_arrival: f64,
 }
 
 impl Arrivals {
-    /// Lets the clients connect, open a session, close it and disconnect, again and again. The measurement includes
-    /// closing, because open sessions would otherwise accumulate on the server.
+    /// Has each client repeatedly connect, open a session, close it and disconnect. Closing is part of the measurement,
+    /// because open sessions would otherwise pile up on the server.
     ///
     /// # Errors
     /// If a client gets no session.
@@ -100,7 +100,8 @@ impl Arrivals {
         })
     }
 
-    /// Runs one client until `end`. Returns how long it took to open each session after `start`.
+    /// Runs one client until `end`. Returns a histogram of how long sessions took to open, ignoring those before
+    /// `start`.
     fn arrive(&self, start: Instant, end: Instant) -> Result<Histogram<u64>, BenchError> {
         let mut latencies = histogram();
         loop {

@@ -1,4 +1,4 @@
-//! Measures how long one client waits for replies while other clients cause a lot of work on the server.
+//! Measures how long one client waits for replies while other clients put the server under heavy load.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -16,13 +16,13 @@ use crate::wire::{self, Frame, Shape, Template};
 
 const OP_GET_CHILDREN: i32 = 8;
 const OP_SET_WATCHES: i32 = 101;
-/// Number of paths in each request that registers watches. A request with this many paths is about 500 KB long.
+/// Number of paths per watch registration request. This makes each request about 500 KB.
 const WATCHES_PER_REQUEST: u64 = 20_000;
 /// Number of threads that open sessions.
 const OPENERS: u64 = 8;
-/// Number of bytes of a list of children to read from one connection before it is the next one's turn.
+/// How many bytes of a getChildren reply to read from one connection before moving to the next.
 const READ_BYTES: usize = 256 << 10;
-/// Time limit for receiving all lists of children.
+/// Time limit for receiving all getChildren replies.
 const LISTS_WITHIN: Duration = Duration::from_secs(120);
 /// The znode that the bystander reads and writes.
 const KEY: &str = "/bystander";
@@ -34,7 +34,7 @@ pub enum Work {
     Watches(u64),
     /// Opens this many sessions, and drops each connection without closing its session, so that the sessions expire.
     Sessions(u64),
-    /// Lets this many clients list the children of the same path at the same time.
+    /// Has this many clients list the children of the same path concurrently.
     Children(u64, String),
 }
 
@@ -71,7 +71,7 @@ pub struct Waits {
 /// Results of a measurement.
 #[derive(Debug, Clone, Serialize)]
 pub struct Outcome {
-    /// Duration of the work in seconds, as measured by the clients that perform it.
+    /// How long the load lasted in seconds, as measured by the clients generating it.
     pub work_seconds: f64,
     /// Response times of reads during the preparation, while watches are registered or sessions are opened.
     pub reads_before: Waits,
@@ -96,8 +96,8 @@ impl Waits {
     }
 }
 
-/// Runs `work` while a separate client, the bystander, alternately reads and writes one znode. It sends each request
-/// after the reply to the previous one, and continues for the time `after` once the work is done.
+/// Runs `work` while a separate client, the bystander, alternately reads and writes one znode, one request at a time.
+/// Once the work is done, the bystander keeps running for the duration given by `after`.
 ///
 /// # Errors
 /// If a socket fails or the server sends a wrong reply.
@@ -121,7 +121,7 @@ pub fn run(server: SocketAddr, work: &Work, after: Duration) -> Result<Outcome, 
     })
 }
 
-/// Waits for a thread of the generator. Returns its result.
+/// Joins a generator thread and returns its result.
 pub(crate) fn joined<T>(thread: thread::ScopedJoinHandle<'_, Result<T, BenchError>>) -> Result<T, BenchError> {
     thread.join().unwrap_or_else(|_| {
         Err(BenchError::Parameters(
@@ -211,8 +211,8 @@ fn watches(xid: i32, numbers: std::ops::Range<u64>) -> Vec<u8> {
 
 /// Lists the children of a znode on all connections at the same time. Accepts replies of any length.
 ///
-/// One thread reads the replies in turn. With a thread for each, the bystander and the server would mostly wait for a
-/// processor.
+/// A single thread reads the replies round-robin. With one thread per connection, the bystander and the server would
+/// spend most of their time waiting for a CPU.
 fn list(streams: Vec<Stream>, path: &str) -> io::Result<()> {
     let request = Frame::request(1, OP_GET_CHILDREN).buffer(path.as_bytes()).boolean(true);
     let request = request.finish();
@@ -244,10 +244,10 @@ fn list(streams: Vec<Stream>, path: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A list of children that is being received and discarded.
+/// A getChildren reply that is being received. Its contents are discarded.
 struct ListReply {
     channel: Channel,
-    /// The bytes of the length field that have arrived.
+    /// The bytes of the length field received so far.
     length: Vec<u8>,
     received: usize,
 }

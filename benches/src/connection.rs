@@ -12,11 +12,11 @@ use crate::tls::{Channel, WIRE_BYTES};
 use crate::wire::{self, FRAME_BYTES_MAX, LENGTH_BYTES};
 use crate::workload::{Op, Requests};
 
-/// Size of the buffer for replies. It has space for an incomplete reply and another reply of any length.
+/// Size of the reply buffer. It fits a partial reply plus one reply of maximum length.
 const REPLIES_BYTES: usize = LENGTH_BYTES + 2 * FRAME_BYTES_MAX;
 
-/// Buffers for reading, which all connections of a thread share. Most reads fill only a small part of them, and this
-/// part stays in the CPU cache.
+/// Read buffers shared by all connections of a thread. Most reads fill only a small part of a buffer, so that part
+/// stays in the CPU cache.
 #[derive(Debug)]
 pub(crate) struct ReadBuffers {
     replies: Vec<u8>,
@@ -43,7 +43,7 @@ pub(crate) struct Connection {
     xid: i32,
     zxid: i64,
     requests: Requests,
-    /// Number of requests to keep outstanding. With a schedule, this is only the maximum.
+    /// Number of requests to keep outstanding. If requests follow a schedule, this is only an upper limit.
     outstanding: usize,
     schedule: Option<Schedule>,
     /// Number of requests that the connection may still send.
@@ -60,13 +60,13 @@ pub(crate) struct Connection {
 struct InFlight {
     xid: i32,
     op: Op,
-    /// Start of the latency measurement, in nanoseconds since the start of the run: the time when the request was
-    /// created or, with a schedule, when it was due.
+    /// When the request was created (or, with a schedule, when it was due), in nanoseconds since the start of the run.
+    /// Latency is measured from this point.
     sent: u64,
 }
 
-/// Fixed times for sending requests. The latency of a request counts from its scheduled time, even if it is sent later.
-/// If the server pauses, the latencies therefore show the delay of every affected request.
+/// A fixed schedule for sending requests. Latency is measured from a request's scheduled time, even if the request is
+/// sent late, so a server pause shows up in the latency of every request it delays.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Schedule {
     /// Scheduled time of the next request, in nanoseconds since the start of the run.
@@ -113,7 +113,7 @@ impl Connection {
         self.channel.socket()
     }
 
-    /// Returns the number of requests without a reply.
+    /// Returns the number of requests still awaiting a reply.
     pub(crate) fn in_flight(&self) -> usize {
         self.in_flight.len()
     }
@@ -135,7 +135,7 @@ impl Connection {
         self.schedule.filter(|_| can_send).map(|schedule| schedule.next)
     }
 
-    /// Creates all requests that are due, up to the maximum number of outstanding ones. Writes as many as the socket
+    /// Creates all requests that are due, up to the limit on outstanding requests, and writes as many as the socket
     /// accepts.
     pub(crate) fn send(&mut self, now: u64) -> Result<(), BenchError> {
         while self.in_flight.len() < self.outstanding && self.budget > 0 {
@@ -180,8 +180,8 @@ impl Connection {
         }
     }
 
-    /// Reads until no more data is available. Calls `clock` once for each batch of replies. Calls `done` for each
-    /// reply, with the time of its request and the time of its batch.
+    /// Reads until no more data is available. Calls `clock` once per batch of replies, and `done` once per reply,
+    /// passing the request's start time and the batch's arrival time.
     pub(crate) fn receive(
         &mut self,
         buffers: &mut ReadBuffers,

@@ -1,4 +1,4 @@
-//! Errors that can occur during a measurement. Any error makes the results worthless, so the generator never retries.
+//! Errors that can occur during a measurement. Any error invalidates the results, so the generator never retries.
 
 use std::io;
 use std::net::SocketAddr;
@@ -42,7 +42,7 @@ pub enum BenchError {
     /// The server sent something other than the reply to the oldest outstanding request.
     #[error("wrong reply: {0}")]
     Reply(#[from] crate::wire::ReplyError),
-    /// No reply arrived for a long time, although there were outstanding requests.
+    /// Requests were outstanding, but no reply arrived for a long time.
     #[error("no reply for {seconds} s with {outstanding} requests outstanding")]
     Stalled {
         /// Time since the last reply, in seconds.

@@ -13,7 +13,7 @@ use crate::wire::{self, Frame, Shape, Template};
 const ROOT: &str = "/tree";
 /// Number of digits in znode names, the same as for sequential znodes.
 const DIGITS: usize = 10;
-/// Number of multis to keep outstanding, so that the server always has work.
+/// Number of multi requests to keep in flight, so that the server is never idle.
 const MULTIS_AHEAD: usize = 4;
 /// Number of outstanding reads while the tree is checked.
 const READS_AHEAD: usize = 500;
@@ -57,7 +57,8 @@ impl Tree {
     /// Creates the tree by sending multis on one connection. The tree must not exist yet.
     ///
     /// # Errors
-    /// As for [`Session::pipeline`], and [`BenchError::Parameters`] if a multi would be too large for a server.
+    /// The same errors as [`Session::pipeline`], plus [`BenchError::Parameters`] if a multi request would be too large
+    /// for the server.
     pub fn make(&self, server: SocketAddr) -> Result<Outcome, BenchError> {
         let data = self.data();
         // Each multi must fit into a frame, and servers limit frames to 1 MiB. Besides its data, each create takes
@@ -79,7 +80,7 @@ impl Tree {
     /// Reads every child and checks the length of its data.
     ///
     /// # Errors
-    /// As for [`Session::pipeline`]. The first znode that is missing or has data of a different length is an error.
+    /// The same errors as [`Session::pipeline`]. Fails at the first znode that is missing or has the wrong data length.
     pub fn check(&self, server: SocketAddr) -> Result<Outcome, BenchError> {
         let start = Instant::now();
         let mut session = Session::open(server)?;
@@ -104,7 +105,7 @@ impl Tree {
         })
     }
 
-    /// Returns the data that every child contains. Its bytes resemble text.
+    /// Returns the text-like data stored in every child.
     fn data(&self) -> Vec<u8> {
         b"zookeeper-".iter().copied().cycle().take(self.data_bytes).collect()
     }

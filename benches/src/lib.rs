@@ -1,12 +1,12 @@
 //! A load generator for ZooKeeper servers.
 //!
-//! It measures how many operations a server completes per second, and how long each operation takes. The generator must
-//! not become the bottleneck. On a machine with two cores, it also takes CPU time from the server. To keep its own CPU
-//! use low, one thread drives all connections with epoll, copies requests from a template, sends many at a time, and
-//! checks replies in the read buffer. It allocates no memory per operation.
+//! The generator measures how many operations a server completes per second, and how long each one takes. It must not
+//! become the bottleneck, and on a two-core machine it competes with the server for CPU time. To keep CPU use low, one
+//! thread drives all connections with epoll, copies requests from a template, sends them in batches, and checks replies
+//! directly in the read buffer. Nothing is allocated per operation.
 //!
-//! The generator shares no code with zebu. [`wire`] encodes the few records that it needs according to the protocol's
-//! description. Because it does not use `zebu-proto`, the generator notices mistakes in that crate.
+//! The generator shares no code with zebu: [`wire`] encodes the few records it needs straight from the protocol
+//! description. This lets the generator catch bugs in `zebu-proto`.
 //!
 //! Start reading at [`load`], which keeps a number of requests outstanding. [`arrivals`] continuously opens new
 //! connections, [`fill`] creates a tree of a given size, [`probe`] waits for a server to start, and [`cpu`] reads the

@@ -15,24 +15,25 @@ use crate::tls::Tls;
 use crate::workload::{Keys, Mix, Requests};
 use crate::{BenchError, cpu};
 
-/// A run is aborted if no reply arrives for this time. No healthy server pauses for that long.
+/// A run is aborted if no reply arrives for this long. No healthy server pauses that long.
 const STALL: Duration = Duration::from_secs(30);
-/// Minimum number of outstanding requests for which a thread lets replies accumulate before it reads them.
+/// With at least this many requests outstanding, a thread pauses before reading so that replies can accumulate.
 ///
-/// Without this pause, a server that sends each reply separately wakes the generator for each one. On a shared machine,
-/// the generator then takes CPU time from the server. With a Java server on two cores and 3200 outstanding requests,
-/// the generator used 4 µs per operation, and the server's throughput was a quarter lower. A client on another machine
-/// would not have this effect.
+/// Without the pause, a server that sends replies one at a time wakes the generator for each of them, and on a shared
+/// machine the generator then steals CPU time from the server. With a Java server on two cores and 3200 outstanding
+/// requests, the generator used 4 µs per operation and the server's throughput dropped by a quarter. A client on
+/// another machine would not have this effect.
 const GATHER_OUTSTANDING_MIN: usize = 256;
-/// Length of the pause in which replies accumulate. A server could run out of requests in this time only if it
-/// completed half a million requests per second for every 256 outstanding ones. No real server is that fast.
+/// How long to pause so that replies can accumulate. To run out of requests during the pause, a server with 256
+/// outstanding would have to complete half a million per second (proportionally more with more outstanding). No real
+/// server is that fast.
 const GATHER_PAUSE: Duration = Duration::from_micros(500);
-/// If the last read returned replies to at least one sixteenth of the outstanding requests, the next read follows
-/// without a pause. The server is then so fast that it could run out of requests during a pause.
+/// Skip the pause if the last read answered at least 1/16 of the outstanding requests. A server that fast could run out
+/// of requests during a pause.
 const GATHERED_ENOUGH: usize = 16;
-/// Maximum time to sleep between two reads of replies if the next scheduled request is due within 2 milliseconds.
+/// Longest sleep between socket reads when the next scheduled request is due within 2 ms.
 const SCHEDULE_PAUSE_MAX: Duration = Duration::from_micros(50);
-/// Maximum recorded latency in nanoseconds. Longer latencies count as this value. The minimum is 1 ns.
+/// Maximum recorded latency in nanoseconds; longer latencies are clamped to it. The minimum is 1 ns.
 const LATENCY_MAX_NANOS: u64 = 60_000_000_000;
 /// Number of significant digits of recorded latencies. Three digits give an accuracy of 0.1 %.
 const LATENCY_DIGITS: u8 = 3;
@@ -50,7 +51,7 @@ pub struct Load {
     pub connections: usize,
     /// Number of requests that each connection keeps outstanding.
     pub outstanding: usize,
-    /// Total number of operations per second on all connections. `None` sends as many as the server can process.
+    /// Target operations per second across all connections. `None` means as fast as the server can process them.
     pub rate: Option<f64>,
     /// Number of threads that the generator uses. The connections are distributed evenly among them.
     pub threads: usize,
@@ -67,7 +68,7 @@ pub struct Load {
 pub enum Extent {
     /// A fixed duration, measured after a warm-up.
     Time {
-        /// Warm-up time before the measurement. Meanwhile, caches fill and a Java server compiles its code.
+        /// Warm-up time before the measurement, during which caches fill and a Java server JIT-compiles its code.
         warm_up: Duration,
         /// Time of the measurement.
         measured: Duration,
@@ -101,9 +102,9 @@ pub struct Outcome {
     pub ops_per_second: f64,
     /// Latency in microseconds: the time from creating a request, or from its scheduled time, to reading its reply.
     pub latency_us: Latency,
-    /// CPU time per operation of all servers together, in microseconds. `None` if no process ids were given.
+    /// Combined CPU time of all servers per operation, in microseconds. `None` if no process ids were given.
     pub server_cpu_us_per_op: Option<f64>,
-    /// CPU time per operation of the generator, in microseconds.
+    /// Generator CPU time per operation, in microseconds.
     pub generator_cpu_us_per_op: f64,
 }
 
@@ -128,7 +129,7 @@ impl Load {
     /// Creates the keys, opens the sessions, sends the load and closes the sessions.
     ///
     /// # Errors
-    /// Any error that makes the results worthless, such as a lost connection, a wrong reply or a server that stops
+    /// Any error that invalidates the results, such as a lost connection, a wrong reply or a server that stops
     /// replying.
     pub fn run(&self) -> Result<Outcome, BenchError> {
         self.check()?;
@@ -178,7 +179,8 @@ impl Load {
             .collect()
     }
 
-    /// Returns the times at which a connection sends requests. They are spaced evenly across all connections.
+    /// Returns a connection's send schedule. Schedules are staggered so that requests from all connections are evenly
+    /// spaced.
     fn schedule(&self, connection: usize) -> Option<Schedule> {
         let between = Duration::from_secs_f64(1.0 / self.rate?);
         let of_all = |count: usize| nanos(between.saturating_mul(u32::try_from(count).unwrap_or(u32::MAX)));
@@ -199,8 +201,8 @@ impl Load {
         }
     }
 
-    /// Runs the threads. Returns the results of each thread, and the CPU times of the servers and of the generator
-    /// during the measurement.
+    /// Runs the worker threads. Returns each thread's results, plus the CPU time used by the servers and by the
+    /// generator during the measurement.
     fn drive(&self, groups: Vec<Vec<Connection>>) -> Result<(Vec<Tally>, Option<u64>, u64), BenchError> {
         let origin = Instant::now();
         let (report, reports) = mpsc::channel();
@@ -337,7 +339,7 @@ impl Window {
     }
 }
 
-/// Converts a duration to nanoseconds. The maximum is 584 years; longer durations are reduced to it.
+/// Converts a duration to nanoseconds, saturating at 584 years.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
@@ -414,7 +416,7 @@ impl Worker {
                         tally.count(window, sent, now);
                     })?;
                 }
-                // Read the clock once per batch of replies. The next requests start now, so they need the current time.
+                // Read the clock once per batch of replies, to get a fresh start time for the next requests.
                 let now = clock();
                 if now >= self.window.end {
                     connection.stop();
@@ -444,8 +446,8 @@ impl Worker {
         outstanding >= GATHER_OUTSTANDING_MIN && replies < outstanding / GATHERED_ENOUGH
     }
 
-    /// Waits until a socket is ready for reading or writing, but at most for `pause`, after which the next request is
-    /// due.
+    /// Waits until a socket is readable or writable, or until the next request is due. `pause` is the time left until
+    /// that request.
     fn wait(&mut self, events: &mut Events, pause: Option<Duration>) -> Result<(), BenchError> {
         // The poller can only wait for whole milliseconds. This is too coarse for a fast schedule, so sleep instead.
         let short = pause.filter(|pause| *pause < Duration::from_millis(2));

@@ -1,5 +1,5 @@
-//! Stand-ins for observers. They cost a leader as much as real observers on other machines, but take hardly any CPU
-//! time from it, because they only count the transactions that they receive.
+//! Stand-ins for observers. They put the same load on a leader as real observers on other machines, but barely compete
+//! with it for CPU time, because they only count the transactions they receive.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.Learner`, and the `jute` record `QuorumPacket`.
 
@@ -23,22 +23,23 @@ const LEADERINFO: i32 = 17;
 const ACKEPOCH: i32 = 18;
 const PROTOCOL: i32 = 0x1_0000;
 
-/// Interval between two reads of each socket. A thread that woke up for every packet would compete with the leader.
+/// Interval between reads of each socket. Waking up for every packet would take CPU time from the leader.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
 const READ_BYTES: usize = 256 << 10;
 
-/// A group of stand-ins. They must start while no client writes, because they claim to have the leader's history.
+/// A group of stand-in observers. They claim to have the leader's full history, so no client may be writing when they
+/// start.
 #[derive(Debug, Clone)]
 pub struct Observers {
     /// Address of the leader's quorum port.
     pub leader: SocketAddr,
     /// The leader's last zxid.
     pub zxid: i64,
-    /// Server id of the first stand-in. The others have the following ids.
+    /// Server id of the first stand-in observer. The rest are numbered consecutively.
     pub first_sid: i64,
     /// Number of stand-ins that read everything.
     pub reading: usize,
-    /// Number of stand-ins that stop reading when they are synchronized, but keep their connections open.
+    /// Number of stand-in observers that stop reading once synchronized, but keep their connections open.
     pub stalled: usize,
     /// How long the stand-ins stay connected.
     pub duration: Duration,
@@ -47,7 +48,7 @@ pub struct Observers {
 /// Results of a run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Outcome {
-    /// Smallest number of transactions that a reading stand-in has received.
+    /// Fewest transactions received by any stand-in observer that was not stalled.
     pub transactions_min: u64,
 }
 
@@ -55,7 +56,7 @@ impl Observers {
     /// Connects the stand-ins and serves their connections.
     ///
     /// # Errors
-    /// If the leader cannot be reached, closes the connection of a reading stand-in, or sends its whole tree.
+    /// If the leader is unreachable, disconnects a stand-in observer that is still reading, or sends its whole tree.
     pub fn run(&self) -> Result<Outcome, BenchError> {
         let failed = |connection| move |source| BenchError::Socket { connection, source };
         let mut observers = Vec::new();
@@ -83,7 +84,7 @@ struct Observer {
     socket: TcpStream,
     /// The last zxid that this stand-in claims to have.
     zxid: i64,
-    /// The beginning of a packet whose end has not arrived yet.
+    /// A partial packet, kept until the rest arrives.
     received: Vec<u8>,
     is_synchronized: bool,
     transactions: u64,
@@ -155,8 +156,8 @@ impl Observer {
     }
 }
 
-/// Returns the type, the zxid and the length of the first packet, or `None` if the packet is incomplete. The list of
-/// identities at the end of a packet is always empty when a leader sends it.
+/// Returns the type, zxid and length of the first packet, or `None` if it is incomplete. In packets from a leader, the
+/// trailing list of identities is always empty.
 fn first_packet(bytes: &[u8]) -> Option<(i32, i64, usize)> {
     let (kind, rest) = bytes.split_first_chunk()?;
     let (zxid, rest) = rest.split_first_chunk()?;

@@ -8,24 +8,24 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::BenchError;
 use crate::session::Session;
 
-/// Delay between two attempts. It is also the resolution of the measured start time. Two attempts per millisecond take
-/// only a few percent of one core away from the starting server.
+/// Delay between attempts, and hence the resolution of the measured startup time. Two attempts per millisecond cost the
+/// starting server only a few percent of one core.
 const PAUSE: Duration = Duration::from_micros(500);
 
-/// Time limit for the response to a four-letter command. A server that does not serve clients yet may accept the
-/// connection and drop the request. The limit is short, so the next attempt follows soon. An even shorter limit would
-/// not be enough on a busy machine.
+/// Timeout for the response to a four-letter command. It is short so that the retry comes quickly: a server that is
+/// still starting may accept the connection but drop the request. Anything shorter would be too tight on a busy
+/// machine.
 const WORD_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Maximum number of bytes to read from a response. A complete response is about 200 bytes long.
 const ANSWER_BYTES_MAX: u64 = 4096;
 
-/// Waits until `server` reports in its response to `srvr` that it serves clients, and then until it opens a session.
-/// Closes this session and returns the time at which it was opened.
+/// Polls `server` with `srvr` until it reports that it is serving clients, then waits until it grants a session. Closes
+/// the session and returns the time at which it was opened.
 ///
-/// An open session is the strictest sign that a server works: the server has read its data directory, and has written
-/// and flushed a first transaction. The function requests a session only after the response to `srvr`, because a Java
-/// server may never reply to a ConnectRequest that it receives while it starts.
+/// An open session is the strongest evidence that a server works: it has read its data directory, and has written and
+/// flushed its first transaction. `srvr` comes first because a Java server may never answer a ConnectRequest received
+/// during startup.
 ///
 /// # Errors
 /// [`BenchError::NotServing`] if the server does not open a session within `limit`.

@@ -1,4 +1,4 @@
-//! A simple blocking session for the work that is not measured: opening sessions, creating keys and closing sessions.
+//! A simple blocking session for unmeasured work: opening sessions, creating keys and closing sessions.
 
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read, Write};
@@ -9,11 +9,11 @@ use crate::BenchError;
 use crate::tls::{Stream, Tls};
 use crate::wire::{self, Frame, ReplyError, Shape};
 
-/// Requested session timeout in milliseconds. Servers reduce it to their maximum of 20 ticks. This is still long
-/// enough, because the generator sends requests far more often.
+/// Requested session timeout in milliseconds. Servers cap it at 20 ticks, which is still plenty because the generator
+/// sends requests far more often than that.
 const SESSION_TIMEOUT_MS: i32 = 60_000;
 
-/// Time limit for a blocking read. Even a Java server that collects garbage on a full heap replies sooner.
+/// Timeout for a blocking read. Long enough even for a Java server that is garbage-collecting a full heap.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Size of the read buffer in bytes.
@@ -74,8 +74,8 @@ impl Session {
         self.id
     }
 
-    /// Sends the requests that `make` creates, until `make` returns `None`. Keeps up to `window` requests outstanding.
-    /// Checks all replies and returns their number.
+    /// Sends requests created by `make` until it returns `None`, keeping up to `window` of them in flight. Checks every
+    /// reply and returns the number of replies.
     ///
     /// `make` receives a buffer and an xid. It either appends a request with this xid to the buffer, or returns `None`.
     /// A reply with the error code `tolerated` counts as success.

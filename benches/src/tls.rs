@@ -1,4 +1,4 @@
-//! TLS connections of the load generator, based on the library rustls.
+//! TLS connections for the load generator, built on rustls.
 
 use std::fmt;
 use std::io::{self, ErrorKind, Read, Write};
@@ -14,7 +14,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::BenchError;
 
-/// Maximum number of encrypted bytes per read from a socket. A socket rarely has more bytes in its buffer.
+/// Maximum number of encrypted bytes per socket read. A socket rarely buffers more than this.
 pub(crate) const WIRE_BYTES: usize = 256 << 10;
 
 /// TLS settings and certificates for the generator's connections.
@@ -30,10 +30,10 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the certificates from PEM files: those of the authorities that have signed the servers' certificates, and
-    /// the client's certificate with its private key, for servers that require one.
+    /// Reads certificates from PEM files. `authorities` holds the CAs that signed the servers' certificates. `client`
+    /// holds the client certificate and its private key, for servers that require one.
     ///
-    /// Every connection performs a complete handshake, because no session is resumed.
+    /// Every connection performs a full handshake, because TLS sessions are never resumed.
     ///
     /// # Errors
     /// [`BenchError::Certificate`] if a file cannot be read or used.
@@ -102,7 +102,7 @@ impl Stream {
         }
     }
 
-    /// Returns the version and the cipher suite that client and server have chosen. Returns `None` without TLS.
+    /// Returns the negotiated TLS version and cipher suite, or `None` without TLS.
     pub(crate) fn protection(&self) -> Option<String> {
         let Self::Tls(stream) = self else { return None };
         let version = stream.conn.protocol_version()?;
@@ -186,7 +186,7 @@ impl Channel {
     /// `wire` by at least the length of a TLS record.
     ///
     /// # Errors
-    /// [`ErrorKind::UnexpectedEof`] if the server has closed the connection, and all other errors of the socket,
+    /// [`ErrorKind::UnexpectedEof`] if the server closed the connection. Any other socket error is passed through,
     /// including [`ErrorKind::WouldBlock`].
     pub(crate) fn read(&mut self, buffer: &mut [u8], wire: &mut [u8]) -> io::Result<Received> {
         let Some(tls) = &mut self.tls else {
@@ -222,8 +222,8 @@ fn at_least_one(bytes: usize) -> io::Result<usize> {
 }
 
 impl Write for Channel {
-    /// Writes to the socket. With TLS, all bytes are encrypted, and [`Write::flush`] writes those that the socket has not
-    /// accepted yet.
+    /// Writes to the socket. With TLS, all bytes are encrypted at once; [`Write::flush`] sends whatever the socket did
+    /// not accept.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.write(bytes),

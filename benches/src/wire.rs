@@ -1,4 +1,4 @@
-//! Encodes the client protocol's records that the generator needs, and checks replies.
+//! Encodes the few client protocol records the generator needs, and checks replies.
 //!
 //! All integers are big endian. Frames, strings and buffers each consist of an `int32` length and that many bytes. The
 //! records follow the protocol's definitions (`zookeeper.jute`: ConnectRequest, RequestHeader, ReplyHeader,
@@ -28,8 +28,8 @@ pub const STAT_BYTES: usize = 68;
 const MULTI_HEADER_BYTES: usize = 9;
 /// Length of a ConnectResponse, including its 16-byte password and the read-only flag.
 pub const CONNECT_RESPONSE_BYTES: usize = 37;
-/// Maximum length of an accepted frame. No valid reply is longer: servers limit requests to 1 MiB by default, and reads
-/// return only data that was written.
+/// Maximum accepted frame length. No valid reply is longer: servers limit requests to 1 MiB by default, and a read
+/// cannot return more data than was written.
 pub const FRAME_BYTES_MAX: usize = 2 << 20;
 
 /// Offset of the xid in a request frame. It follows the length field.
@@ -64,7 +64,7 @@ pub enum ReplyError {
         /// The zxid of this reply.
         got: i64,
     },
-    /// The frame is too short or too long, or does not have the length of a reply to this operation.
+    /// The frame is too short, too long, or the wrong length for a reply to this operation.
     #[error("got a frame of {got} bytes, expected {expected} (xid {xid})")]
     Size {
         /// The request's xid, or 0 if the frame is too short to contain one.
@@ -74,7 +74,7 @@ pub enum ReplyError {
         /// Actual length of the payload in bytes.
         got: usize,
     },
-    /// A read returned data whose length differs from the data that was written.
+    /// A read returned a different amount of data than was written.
     #[error("got {got} bytes of data, expected {expected} (xid {xid})")]
     DataLength {
         /// The request's xid.
@@ -282,8 +282,7 @@ impl Template {
     }
 }
 
-/// Returns the path that a request from a [`Template`] contains for `number`. `prefix` and `digits` must be those of
-/// the template.
+/// Returns the path that a [`Template`] generates for `number`. `prefix` and `digits` must match the template's.
 pub fn numbered(prefix: &str, number: u64, digits: usize) -> String {
     format!("{prefix}{number:0digits$}")
 }
@@ -351,7 +350,7 @@ pub fn reply_header(payload: &[u8]) -> (i32, i32) {
 /// Checks one complete reply and returns its zxid.
 ///
 /// # Errors
-/// Returns the first difference from the expected reply.
+/// Reports the first way in which the reply differs from what was expected.
 ///
 /// # Panics
 /// If `payload` is shorter than a header. [`payload_length`] rejects such replies.
@@ -392,8 +391,8 @@ pub fn check_reply(payload: &[u8], xid: i32, zxid_before: i64, shape: Shape) -> 
     Ok(zxid)
 }
 
-/// Checks whether a multi succeeded. If it fails, the error code in the reply's header is still 0, but every result has
-/// type -1, so it is enough to check the first one.
+/// Checks whether a multi succeeded. A failed multi still has error code 0 in its reply header, but every result has
+/// type -1, so checking the first result is enough.
 fn check_creates(payload: &[u8], xid: i32) -> Result<(), ReplyError> {
     let expected = REPLY_HEADER_BYTES + MULTI_HEADER_BYTES;
     if payload.len() < expected {

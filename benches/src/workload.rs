@@ -8,11 +8,11 @@ use crate::wire::{self, Shape, Template};
 
 /// Parent of all znodes that load runs create.
 pub const ROOT: &str = "/bench";
-/// Path of a key without its number. A key is a znode that the run reads and writes.
+/// Common prefix of all key paths. A key is a znode that the run reads and writes.
 const KEY_PREFIX: &str = "/bench/key-";
 /// Number of digits in a key's number.
 const KEY_DIGITS: usize = 8;
-/// Number of digits at the end of the name of each created znode. The names look like those of sequential znodes.
+/// Number of digits in the suffix of each created znode, chosen to mimic sequential znodes.
 const CREATE_DIGITS: usize = 10;
 /// Number of outstanding requests while keys are created.
 const SETUP_WINDOW: usize = 100;
@@ -133,7 +133,8 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Starts the request sequence of a session. Creates the parent of new znodes if the mix contains creates.
+    /// Starts a session's request sequence. If the operation mix includes creates, also creates a parent for the new
+    /// znodes.
     pub(crate) fn new(mix: Mix, keys: &Keys, session: &mut Session) -> Result<Self, BenchError> {
         let parent = format!("{ROOT}/created-by-{:016x}", session.id());
         if mix == Mix::Only(Op::Create) {
@@ -189,7 +190,7 @@ struct Random {
 
 impl Random {
     fn new(seed: u64) -> Self {
-        // The state must not be 0, so always set one bit. The constant makes small seeds differ in many bits.
+        // The state must not be 0, so always set one bit. The constant spreads small seeds across many bits.
         Self {
             state: (seed ^ 0x9e37_79b9_7f4a_7c15) | 1,
         }

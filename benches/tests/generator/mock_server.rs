@@ -90,7 +90,7 @@ impl MockServer {
 impl Drop for MockServer {
     fn drop(&mut self) {
         self.counts.stop.store(true, Ordering::Relaxed);
-        // Connect once to wake the listener, which checks the stop flag only after it has accepted a connection.
+        // Connect once to wake the listener, which checks the stop flag only after accepting a connection.
         let _ = TcpStream::connect(self.address);
         if let Some(thread) = self.thread.take() {
             thread.join().unwrap();

@@ -73,7 +73,7 @@ impl CheckConfig {
     }
 }
 
-/// The explanation of a configuration, with its errors and with warnings about the files that it names.
+/// An explained configuration, including its errors and any warnings about the files it refers to.
 struct Checked {
     explanation: Explanation,
     /// Why the server would refuse the configuration.
@@ -198,7 +198,7 @@ impl Checked {
     }
 }
 
-/// Returns the lines that describe the effect of a setting: the effective value with its meaning, and the notes.
+/// Returns the lines describing a setting's effect: its effective value, what that value means, and any notes.
 fn effect(setting: &ExplainedSetting) -> Vec<String> {
     let notes = setting
         .notes
@@ -248,7 +248,7 @@ fn summary(config: &Config) -> String {
     parts.join(", ")
 }
 
-/// Returns the source of a setting. If the source is a file, also returns the line number.
+/// Returns where a setting came from, with the line number if it came from a file.
 fn place(place: &Place) -> (String, Option<u32>) {
     match place {
         Place::File { path, line } => (one_line(&path.display().to_string()), Some(*line)),

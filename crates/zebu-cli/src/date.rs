@@ -10,8 +10,8 @@ pub(crate) const MEDIUM: &str = "%b %-d, %Y, %-I:%M:%S %p";
 /// `11/23/26, 3:47:47 PM UTC`
 pub(crate) const SHORT: &str = "%-m/%-d/%y, %-I:%M:%S %p %Z";
 
-/// Formats a time in milliseconds since 1970. Servers and files may contain numbers that are not valid dates; these are
-/// printed in milliseconds.
+/// Formats a time given in milliseconds since 1970. Servers and files may supply values that are not valid dates; these
+/// are printed as raw milliseconds.
 pub(crate) fn date(ms: i64, zone: &TimeZone, format: &str) -> String {
     Timestamp::from_millisecond(ms).map_or_else(
         |_| format!("{ms} ms"),

@@ -10,7 +10,7 @@ use crate::shell::client::{Server, Servers};
 use crate::shell::protection::ProtectionOptions;
 use crate::status::{Ask, ask_with};
 
-/// Ports that are queried if no address is given: the defaults of the admin port and the client port.
+/// Ports to query if no address is given: the default admin port and the default client port.
 const DEFAULT_PORTS: [u16; 2] = [8080, 2181];
 
 /// The exit codes of `zebu health`.
@@ -57,8 +57,7 @@ enum Question {
 }
 
 impl Question {
-    /// Returns the path of the admin server's page for this question, and the first word of the page if the answer is
-    /// yes.
+    /// Returns the admin server path for this probe, and the word that the page starts with on success.
     const fn page(self) -> (&'static str, &'static str) {
         match self {
             Self::Ready => ("/readyz", "ready"),
@@ -67,8 +66,8 @@ impl Question {
         }
     }
 
-    /// Parses the response to an HTTP request. Returns `None` if the response has another format, because the port
-    /// belongs to a Java server or to another program.
+    /// Parses the response to an HTTP request. Returns `None` if the format is not recognized, which means the port
+    /// belongs to a Java server or another program.
     fn by_page(self, response: &str) -> Option<Result<String, String>> {
         let (head, text) = response.split_once("\r\n\r\n")?;
         let status = head.strip_prefix("HTTP/1.")?.get(2..5)?;
@@ -80,7 +79,7 @@ impl Question {
         }
     }
 
-    /// Returns the four-letter word to send for this question.
+    /// Returns the four-letter word to send for this probe.
     const fn word(self) -> &'static str {
         match self {
             Self::Ready => "srvr",
@@ -101,7 +100,7 @@ impl Question {
             )),
             Self::Ready if response.contains("\nMode: ") => yes(),
             Self::Ready => None,
-            // A server that refuses the four-letter word is alive too.
+            // A server that refuses the four-letter word still counts as alive.
             Self::Live | Self::Startup => match response == "imok" || response.contains("not in the whitelist") {
                 true => yes(),
                 false => None,
@@ -150,8 +149,8 @@ impl Health {
             let answered = ask.send(server, request);
             answered.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
         };
-        // Try HTTP first. A client port closes the connection after this request. In this case, send a four-letter word
-        // instead.
+        // Try HTTP first. A client port responds by closing the connection; if that happens, fall back to a four-letter
+        // word.
         if let Ok(response) = send(&format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n"))
             && let Some(answer) = self.question.by_page(&response)
         {

@@ -25,8 +25,8 @@ const BUFFERED_BYTES_MAX: usize = 1 << 20;
 /// Maximum time to wait for the last lines to be written before the process exits.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Filter directives for lines that are logged at any log level, because an operator has asked for them: the report
-/// that `kill -3` requests, and the audit log.
+/// Filter directives for output that an operator explicitly asked for, which is logged at any level: the `kill -3`
+/// report and the audit log.
 const ALWAYS: [&str; 2] = ["zebu_server::report=info", "zebu_server::audit=info"];
 
 /// A handle for the process's log.
@@ -63,7 +63,7 @@ impl Log {
             queue,
             lines,
             set_filter: Arc::new(move |filter| {
-                // Ignore errors: this fails only if the subscriber no longer exists, but it exists until the process
+                // Ignore errors: this fails only if the subscriber is gone, and the subscriber lives until the process
                 // exits.
                 let _ = handle.reload(filter);
             }),
@@ -78,13 +78,13 @@ impl Log {
         (self.set_filter)(filter(config.level));
     }
 
-    /// Waits until all lines are written, but at most for [`FINISH_TIMEOUT`]. Call this before the process exits.
+    /// Waits up to [`FINISH_TIMEOUT`] for all lines to be written. Call this before the process exits.
     pub(crate) fn finish(&self) {
         self.queue.wait_until_written(Instant::now() + FINISH_TIMEOUT);
     }
 
-    /// Logs panics through the buffer. The default hook writes to standard error directly. If that blocks, the
-    /// panicking thread cannot end the server.
+    /// Routes panic messages through the log buffer. The default hook writes directly to standard error, and if that
+    /// write blocks, the panicking thread cannot stop the server.
     fn log_panics(&self) {
         let log = self.clone();
         std::panic::set_hook(Box::new(move |panic| {
@@ -140,9 +140,8 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// Waits until there are log lines, and replaces the contents of `lines` with them. Returns the number of lines
-    /// that were dropped after these lines. The call also signals that the lines from the previous call have been
-    /// written.
+    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many later lines were
+    /// dropped. Calling this also signals that the previous batch has been written.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut state = self.state.lock();
         state.is_writing = false;

@@ -18,9 +18,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// The memory allocator. mimalloc is fast and wastes little memory in a server, which allocates from several threads
-/// and keeps much of the memory for a long time. The feature `no_thp` turns off huge pages: with them, each thread
-/// touched a whole huge page, so an idle server used 10 MB instead of 1 MB, and it was no faster under load.
+/// The memory allocator. mimalloc is fast and wastes little memory for a server's workload: many long-lived allocations
+/// from several threads. The `no_thp` feature turns off huge pages. With them, each thread touched a whole huge page,
+/// so an idle server used 10 MB instead of 1 MB and was no faster under load.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -12,7 +12,7 @@ pub(crate) struct Defines {
 }
 
 impl Defines {
-    /// Returns these settings, together with those in the environment.
+    /// Returns these settings merged with the settings from the environment.
     pub(crate) fn properties(&self) -> SystemProperties {
         let mut properties = SystemProperties::from_process_environment();
         for define in &self.define {

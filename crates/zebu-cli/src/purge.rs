@@ -1,10 +1,10 @@
 //! `zebu purge`: deletes old snapshots and logs. `zkCleanup.sh` calls this command.
 //!
-//! A server may be using the directories while this command runs. `zebu_store::Store::purge` selects files by the same
-//! rule, but it runs inside the server, which has locked its directories. This command takes no lock, so it deletes
-//! fewer files: it keeps every file that was written after the oldest snapshot to keep. For example, a server may have
-//! just received a tree from a new leader. The snapshot of this tree can have a lower number than the older snapshots,
-//! which the server is about to remove.
+//! A server may be using the directories while this command runs. `zebu_store::Store::purge` follows the same rule, but
+//! runs inside the server, which holds the directory locks. This command takes no lock, so it is more cautious: it
+//! keeps every file written after the oldest retained snapshot. For example, a server may have just received a tree
+//! from a new leader, and that tree's snapshot can have a lower number than the older snapshots the server is about to
+//! remove.
 //!
 //! Source: `org.apache.zookeeper.server.PurgeTxnLog`.
 
@@ -81,8 +81,8 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
     let Some(plan) = Plan::make(log_dir, data_dir, count)? else {
         return Ok(());
     };
-    // Sync the snapshots to keep before deleting anything. Java ZooKeeper does not sync them, so a power failure could
-    // still destroy them.
+    // Sync the retained snapshots before deleting anything. Java ZooKeeper does not sync snapshots, so a power failure
+    // could still destroy them.
     for path in &plan.kept {
         match File::open(path).and_then(|file| file.sync_all()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -90,19 +90,20 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
         }
     }
     for path in &plan.old {
-        // Stop if a snapshot to keep no longer exists: the server is replacing its data, and may need one of the old
+        // Stop if a retained snapshot has disappeared: the server is replacing its data, and may need one of the old
         // files.
         if !plan.kept.iter().all(|kept| kept.exists()) {
             return Ok(());
         }
-        // Check the time again, because the server may have written a new file with this name since the plan was made.
+        // Recheck the modification time, because the server may have written a new file with this name since the plan
+        // was made.
         let changed = modified(path)?;
         if let Some(oldest) = plan.kept.last()
             && changed > modified(oldest)?
         {
             continue;
         }
-        // Ignore errors: a closed output must not prevent the deletion. The message is that of Java ZooKeeper.
+        // Ignore errors: a closed output must not prevent the deletion. The message matches Java ZooKeeper's.
         let written_ms = changed.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis());
         let written = date(written_ms.try_into().unwrap_or(0), &TimeZone::system(), date::MEDIUM);
         let _ = writeln!(out, "Removing file: {written}\t{}", path.display());
@@ -120,8 +121,8 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
 struct Plan {
     /// The snapshots to keep, newest first. There may be log files that must stay as well.
     kept: Vec<PathBuf>,
-    /// The files to delete: first the snapshots, then the log files, each from old to new. If this command is
-    /// interrupted, the remaining files have no gap.
+    /// The files to delete: snapshots first, then log files, each oldest first. This order leaves no gaps if the
+    /// command is interrupted.
     old: Vec<PathBuf>,
 }
 
@@ -144,7 +145,7 @@ impl Plan {
                 advice,
             ));
         }
-        // First assume that all snapshots are undamaged. Reading them takes long, and is necessary only if there is
+        // Start by assuming that all snapshots are intact. Verifying them is slow, and only necessary if there is
         // something to delete.
         let newest: Vec<_> = snapshots.iter().take(count).collect();
         let plan = Self::keeping(&newest, count, &snapshots, &logs)?;
@@ -213,7 +214,7 @@ fn files(directory: &Path) -> Result<BTreeSet<PathBuf>, PurgeError> {
     Ok(files)
 }
 
-/// Returns the time of the last change. A file that was deleted in the meantime counts as old.
+/// Returns a file's modification time. A file that has since been deleted counts as old.
 fn modified(path: &Path) -> Result<SystemTime, PurgeError> {
     match fs::metadata(path).and_then(|metadata| metadata.modified()) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(UNIX_EPOCH),
@@ -234,8 +235,8 @@ mod tests {
     /// The contents of a snapshot without sessions, ACLs and nodes.
     const EMPTY: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\x01/";
 
-    /// A data directory with empty trees as snapshots, and log files without records. Each file is one minute older than
-    /// the next one.
+    /// A data directory with snapshots of an empty tree and log files with no records. Each file is one minute older
+    /// than the next.
     struct Directory(tempfile::TempDir);
 
     impl Directory {
@@ -296,7 +297,7 @@ mod tests {
         assert_eq!(directory.purged(3).len(), 6);
     }
 
-    /// A server that receives the tree of a new leader removes its other snapshots afterwards.
+    /// A server removes its other snapshots only after it has received a new leader's tree.
     #[test]
     fn recently_written_snapshot_is_kept_whatever_its_number() {
         let directory = Directory::new(&[1, 3, 5, 7, 9], &[]);

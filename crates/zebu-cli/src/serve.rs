@@ -62,8 +62,8 @@ impl Serve {
                 return exit(ServerExit::UnexpectedError);
             }
         };
-        // Install the signal handlers first: as process 1 of a container, the server receives only signals that it
-        // handles.
+        // Install the signal handlers first: when running as PID 1 in a container, the server only receives signals it
+        // has handlers for.
         let code = match handle_signals(log.clone(), self.source.clone()) {
             Ok(started) => self.start(&started, &log),
             Err(error) => {
@@ -152,8 +152,8 @@ enum Request {
 /// On SIGQUIT, the server logs what its threads are doing and continues, as a JVM does. The thread that waits for
 /// signals does nothing else, so it can write this report even if every other thread is stuck.
 ///
-/// On SIGHUP, the server reads the settings of the log again. The kernel also sends this signal when a terminal is
-/// closed; a server that was started there then stops.
+/// On SIGHUP, the server reloads its log settings. The kernel also sends SIGHUP when a terminal closes; a server
+/// started from that terminal stops instead.
 fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
     let started = Started::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
@@ -176,9 +176,8 @@ fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
                     _ = terminate.recv() => Request::Stop,
                     _ = interrupt.recv() => Request::Stop,
                     _ = quit.recv() => Request::Report,
-                    // SIGHUP has two possible causes. If the process has lost its terminal, the terminal was closed, so
-                    // stop the server. Otherwise, an operator has sent the signal so that the server reads the log
-                    // settings again.
+                    // SIGHUP has two possible causes. If the process has lost its terminal, stop the server. Otherwise,
+                    // an operator sent the signal to reload the log settings.
                     _ = hangup.recv() => match has_terminal && !is_on_terminal() {
                         true => Request::Stop,
                         false => Request::Reload,
@@ -229,8 +228,8 @@ fn reload(log: &Log, source: &ConfigSource) {
     }
 }
 
-/// Returns whether this process was started with SIGHUP ignored, as `nohup` does. The server must then survive the end of
-/// its terminal.
+/// Returns whether this process was started with SIGHUP ignored, as under `nohup`. If so, the server must keep running
+/// when its terminal closes.
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

@@ -1,6 +1,6 @@
 //! Formats sizes for people.
 
-/// Formats a size in the largest unit in which the number is at least 1.
+/// Formats a size using the largest unit that gives a value of at least 1.
 pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut unit = "bytes";

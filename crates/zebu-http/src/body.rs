@@ -7,9 +7,8 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-/// Minimum average rate at which a client must send a body, in bytes per second. The client may take as long as this
-/// rate allows, plus the time limit for one portion. Without a minimum rate, a client that sends single bytes with long
-/// pauses could hold its connection forever.
+/// Minimum average upload rate for a request body, in bytes per second. A client gets the time this rate implies, plus
+/// the timeout for one chunk. Without a minimum, a client trickling single bytes could hold its connection forever.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// The body of a request. The server reads only as much of the body as the service requests.
@@ -39,7 +38,7 @@ pub enum BodyError {
     /// The client sends the body too slowly.
     #[error("the client did not send the body of the request in time")]
     TooSlow,
-    /// The connection closed before the end of the body, or the length of a portion is invalid.
+    /// The connection closed before the end of the body, or a chunk length is invalid.
     #[error("the body of the request is incomplete")]
     Incomplete(#[source] hyper::Error),
 }
@@ -58,7 +57,7 @@ impl Body {
         }
     }
 
-    /// Returns the next portion, or `None` at the end of the body. A portion is at most about 64 KiB.
+    /// Returns the next chunk, or `None` at the end of the body. A chunk is at most about 64 KiB.
     ///
     /// # Errors
     /// If the client is too slow, or the body is incomplete.

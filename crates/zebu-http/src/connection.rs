@@ -20,9 +20,9 @@ use crate::response::Outgoing;
 use crate::watched::Watched;
 use crate::{Body, HeaderValue, Request, Response, StatusCode, header};
 
-/// Maximum size of the head of a request. The buffers of a connection have this size too.
+/// Maximum size of a request head, and also the size of a connection's buffers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
-/// Maximum number of fields in the head of a request.
+/// Maximum number of header fields in a request.
 const FIELDS_MAX: usize = 100;
 
 /// Serves the requests of a client one after the other, until either side closes the connection.
@@ -146,7 +146,7 @@ impl Client {
     }
 }
 
-/// Returns the response to a client that closed its side of the connection long before the answer was ready.
+/// Returns the response sent when a client half-closed the connection and the answer took too long.
 fn too_late() -> Response {
     Response::text(
         StatusCode::SERVICE_UNAVAILABLE,

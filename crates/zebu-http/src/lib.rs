@@ -1,7 +1,7 @@
 //! A small HTTP/1.1 server for monitoring and administration. It contains nothing specific to ZooKeeper.
 //!
-//! [`HttpThread`] serves all ports of a process on one thread. A [`Service`] answers the requests of a port. Each port
-//! has [`Limits`] for connections and time, so that slow, endless or too many requests use only a limited amount of
+//! [`HttpThread`] serves all of a process's ports on one thread. A [`Service`] answers the requests on one port. Each
+//! port has [`Limits`] on connections and time, so slow requests, endless requests and request floods use bounded
 //! memory and do not delay the rest of the process.
 //!
 //! A service must not block the thread. It runs long work in [`tokio::task::spawn_blocking`], and sends long answers in
@@ -29,12 +29,13 @@ use std::pin::Pin;
 
 /// Answers the requests of a port.
 pub trait Service: Send + Sync + 'static {
-    /// Answers a request. If the client has sent no body, the future is dropped when the connection breaks, or
-    /// [`Limits::half_closed_time`] after the client has closed its side. Otherwise, the future runs to completion.
+    /// Answers a request. For a request without a body, the future is dropped when the connection breaks, or
+    /// [`Limits::half_closed_time`] after the client closes its side. For a request with a body, the future runs to
+    /// completion.
     fn answer(&self, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 
-    /// Returns whether a connection may use this file descriptor. If not, a new connection replaces the one that has been
-    /// waiting for a request for the longest time, or is closed at once. By default, connections may use all descriptors.
+    /// Returns whether a connection may use this file descriptor. If not, the new connection either evicts the
+    /// longest-idle connection or is closed immediately. By default, all descriptors are allowed.
     fn may_use(&self, _descriptor: RawFd) -> bool {
         true
     }

@@ -1,5 +1,4 @@
-//! A stream that limits how long a client may stop reading, and closes the connection so that the last response is not
-//! lost.
+//! A stream that times out if the client stops reading, and closes gracefully so that the last response is not lost.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,10 +16,10 @@ const LINGER: Duration = Duration::from_secs(1);
 /// everything that the client still sends.
 pub(crate) struct Paced<S> {
     stream: S,
-    /// Maximum time for which a write may be blocked.
+    /// How long a write may stay blocked.
     stall_time: Duration,
-    /// Timer that limits how long a write may be blocked. After the server has closed its side of the connection, it
-    /// limits how long the server waits for the client to do the same.
+    /// Timeout for a blocked write. Once the server has closed its side of the connection, this becomes the timeout for
+    /// the client to close its side.
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the server has closed its side.
     is_shut: bool,

@@ -21,7 +21,7 @@ use crate::{Service, connection};
 
 /// Time limit for sending [`BUSY`] to a client.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of clients that receive [`BUSY`] at the same time. Further connections are closed without a response.
+/// Maximum number of clients being sent [`BUSY`] at any one time. Further connections are closed without a response.
 const REFUSALS_MAX: usize = 256;
 /// Response to a client that connects while all connections of the port are in use.
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain\r\ncontent-length: 40\r\nretry-after: 1\r\nconnection: close\r\n\r\nToo many connections; please try again.\n";
@@ -61,20 +61,18 @@ impl Protection {
 /// Limits for the connections to a port. In addition, the head of a request is limited to 64 KiB and 100 fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum number of open connections. At the limit, a new connection replaces the one that has been waiting for a
-    /// request for the longest time. If none has been waiting for at least `request_time_min`, the server refuses the
-    /// new connection with status 503.
+    /// Maximum number of open connections. At the limit, a new connection evicts the one that has waited longest for a
+    /// request. If none has waited at least `request_time_min`, the new connection is refused with status 503.
     pub connections_max: usize,
     /// Time limit for receiving the head of a request. It starts when the connection opens, or after the previous
     /// response. The TLS handshake has a separate limit of the same length.
     pub request_time: Duration,
     /// Minimum time that a client gets to send the head of a request, even if all connections are in use.
     pub request_time_min: Duration,
-    /// Time limit for receiving the next portion of a request body, and for a client to read the next portion of a
-    /// response.
+    /// Timeout for receiving the next chunk of a request body, and for the client to read the next chunk of a response.
     pub portion_time: Duration,
-    /// How long the server works on an answer after the client has closed its side of the connection. The client may
-    /// still wait for the answer, or it may have gone.
+    /// How long the server keeps working on an answer after the client half-closes the connection. The client may still
+    /// be waiting, or may be gone.
     pub half_closed_time: Duration,
 }
 
@@ -158,7 +156,7 @@ async fn pause(error: &io::Error) {
 
 impl Connections {
     fn add(&mut self, port: &Arc<Port>, socket: TcpStream, peer: SocketAddr) {
-        // A socket for IPv6 reports 10.0.0.7 as ::ffff:10.0.0.7.
+        // An IPv6 socket reports 10.0.0.7 as ::ffff:10.0.0.7.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             self.remove(ended);
@@ -190,8 +188,8 @@ impl Connections {
         self.open.remove(&id);
     }
 
-    /// Closes the connection that has been waiting for a request for the longest time. Returns `false` if no connection
-    /// has been waiting for longer than `patience`.
+    /// Closes the connection that has waited longest for a request. Returns `false` if none has waited longer than
+    /// `patience`.
     fn close_slowest(&mut self, patience: Duration) -> bool {
         let since = |waiting: &Waiting| *waiting.0.lock();
         let waiting = self

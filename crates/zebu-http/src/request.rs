@@ -29,7 +29,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Returns the value of a parameter. If the parameter occurs several times, the first one counts.
+    /// Returns the value of a parameter. If the parameter is repeated, the first value wins.
     #[must_use]
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let (_, value) = self.query.iter().find(|(key, _)| key == name)?;

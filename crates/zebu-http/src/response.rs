@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use crate::port::Answering;
 
-/// Maximum number of content bytes that are handed to the connection in one step.
+/// Maximum number of content bytes passed to the connection at a time.
 const PORTION_BYTES: usize = 64 << 10;
 
 /// A response.
@@ -31,7 +31,7 @@ pub struct Response {
 pub enum Content {
     /// The whole content.
     Whole(Bytes),
-    /// Portions of the content, which are sent as soon as they arrive, and their total length if it is known.
+    /// Content chunks, each sent as soon as it arrives, and the total length if known.
     ///
     /// The content ends when the sender of the channel is dropped. If the sender reports an error, the connection is
     /// closed, so the client notices that the content is incomplete. If the length is unknown, report every failure as
@@ -98,8 +98,8 @@ impl Body for Outgoing {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.content {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            // Split the content into portions. The connection counts as idle as soon as the last portion is buffered,
-            // so a single large portion would make it idle while most of the content is still unsent.
+            // Split the content into chunks. The connection counts as idle once the last chunk is buffered, so with one
+            // large chunk it would look idle while most of the content is still unsent.
             Content::Whole(bytes) => {
                 let length = bytes.len().min(PORTION_BYTES);
                 Poll::Ready(Some(Ok(Frame::data(bytes.split_to(length)))))

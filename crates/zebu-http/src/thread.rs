@@ -15,11 +15,11 @@ use crate::{Limits, Protection, Service};
 
 /// Maximum number of threads that run blocking work for services.
 const BLOCKING_THREADS_MAX: usize = 16;
-/// How long a thread for blocking work is kept when it is idle.
+/// How long an idle thread in the blocking pool is kept alive.
 const BLOCKING_THREAD_IDLE: Duration = Duration::from_secs(10);
 
-/// A thread that serves HTTP ports. Dropping the value closes all ports and connections, and waits until the thread and
-/// the blocking work of its services have finished.
+/// A thread that serves HTTP ports. Dropping it closes all ports and connections, then waits for the thread and any
+/// blocking service work to finish.
 pub struct HttpThread {
     /// Sends new ports to the thread. `None` after the thread has been asked to stop.
     ports: Option<mpsc::UnboundedSender<(Arc<Port>, tokio::net::TcpListener)>>,
@@ -101,8 +101,8 @@ fn run(runtime: &Runtime, mut ports: mpsc::UnboundedReceiver<(Arc<Port>, tokio::
             open.spawn(port::run(port, listener, stopped.clone()));
         }
         drop(stop);
-        // Close all connections before the runtime waits for blocking work. A thread that is sending portions of a
-        // response then notices that its connection is closed, and stops.
+        // Close all connections before the runtime waits for blocking work, so that any thread streaming a response
+        // sees its connection close and stops.
         while open.join_next().await.is_some() {}
     });
 }

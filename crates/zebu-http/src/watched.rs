@@ -60,7 +60,7 @@ impl<S: AsyncRead + Unpin> Inner<S> {
             }
             self.ahead.extend_from_slice(buf.filled());
         }
-        // The client is still there: it sends further requests before it has received the answer to the first one.
+        // The client is still there: it is pipelining more requests while waiting for the first answer.
         Poll::Pending
     }
 }

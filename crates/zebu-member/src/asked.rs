@@ -17,8 +17,7 @@ pub(crate) enum AskedBy {
 /// Unanswered requests to the leader from clients of this server and of its observers.
 #[derive(Debug)]
 pub(crate) struct Asked {
-    /// Clients that are waiting for syncs, oldest sync first. The leader answers syncs in the order in which they were
-    /// sent.
+    /// Clients waiting for syncs, oldest first. The leader answers syncs in the order they were sent.
     syncs: VecDeque<AskedBy>,
     /// Clients that are waiting for the leader to confirm their sessions. The leader's answers for different sessions
     /// can arrive in any order.
@@ -44,7 +43,7 @@ impl Asked {
         self.syncs.pop_front()
     }
 
-    /// Records that the leader was sent a REVALIDATE request, which asks whether a session exists.
+    /// Records that a REVALIDATE request was sent to the leader to ask whether a session exists.
     pub(crate) fn revalidate(&mut self, session: SessionId, by: AskedBy) {
         self.revalidations.entry(session).or_default().push_back(by);
     }
@@ -60,8 +59,8 @@ impl Asked {
         by
     }
 
-    /// Returns whether one of this server's own clients is still waiting for an answer about this session. After an
-    /// answer has arrived, this means that the client has reconnected since the answered request was sent.
+    /// Returns whether a local client is still waiting for an answer about this session. If that is true right after an
+    /// answer arrived, the client has reconnected and asked again.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

@@ -1,19 +1,19 @@
 //! Clients that connect during an election.
 //!
-//! Java servers close the connections of such clients. A client that has just lost its server then finds no other
-//! server. It waits for a second before it tries all servers again, and may pick one that does not respond. An election
-//! among healthy servers takes only milliseconds, so this server lets new clients wait until the election ends.
+//! Java servers disconnect clients that connect while there is no leader. A client that has just lost its server then
+//! finds no other, waits a second before retrying them all, and may pick one that does not respond. An election among
+//! healthy servers takes only milliseconds, so this server holds new clients until the election ends.
 
 use alloc::collections::BTreeMap;
 
 use zebu_node::{ConnId, Connection, PendingConnect};
 use zebu_proto::Millis;
 
-/// Maximum time for which clients wait after the server has lost its leader. If there is no new leader by then, the
-/// server closes their connections, so that they try other servers.
+/// How long clients are kept waiting after the server loses its leader. If there is still no leader by then, the server
+/// disconnects them so that they try other servers.
 const PATIENCE_MS: u64 = 1000;
 
-/// The waiting clients, and the time until which they may wait.
+/// Clients waiting for a leader, and the deadline for their wait.
 pub(crate) struct EarlyClients<C> {
     waiting: BTreeMap<ConnId, (C, PendingConnect)>,
     until: Millis,

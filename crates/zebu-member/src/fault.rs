@@ -3,7 +3,7 @@
 /// A fault that the simulator can inject into a member. Available only with the cargo feature `faults`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// After a delay, a leader steps down without first proposing the transactions that it has prepared.
+    /// A leader that was stalled steps down without first proposing its prepared transactions.
     ProposesLate,
     /// A leader answers a sync before its quorum has confirmed that it still leads.
     AnswersSyncUnconfirmed,
@@ -24,13 +24,13 @@ pub enum Fault {
     LogsAfterGap,
     /// A learner acknowledges the leader's history before the history is durable.
     AcknowledgesEarly,
-    /// A server reads its history from disk again whenever a role ends. This is harmless as long as it reads the
-    /// correct history.
+    /// A server reloads its history from disk whenever a role ends. This should be harmless, provided the reload yields
+    /// the correct history.
     ReadsAgain,
-    /// After a pause, a server assumes that its clients and the other servers were silent during the pause.
+    /// After being paused, a server wrongly assumes that its clients and the other servers were silent in the meantime.
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// A follower always asks for another turn immediately, even if no work is due.
+    /// A follower always asks to be woken again immediately, even if no work is due.
     WakesForNothing,
 }

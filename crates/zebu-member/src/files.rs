@@ -1,4 +1,4 @@
-//! Changes of the history on disk other than appending to the log: truncation, a leader's tree, and snapshots.
+//! Changes to the on-disk history other than log appends: truncation, installing a leader's tree, and snapshots.
 
 use zebu_node::{Host, Stopped};
 use zebu_proto::Zxid;
@@ -14,8 +14,8 @@ impl<O: Outside> Member<O> {
         self.node.is_from_disk() && !self.is_disk_behind
     }
 
-    /// Returns whether a snapshot may begin. A server that may have lost its data takes none: after a restart, its data
-    /// would look complete, and the server would vote.
+    /// Returns whether a snapshot may begin. A server that may have lost data must not take snapshots: after a restart,
+    /// its data would look complete and it would vote.
     pub const fn may_snapshot(&self) -> bool {
         self.has_complete_log() && self.peer.is_trusted()
     }
@@ -48,7 +48,7 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Records that the tree and the files have the same history again, which ends with `last`.
+    /// Records that the in-memory tree and the files on disk agree again, with `last` as the final transaction.
     fn continue_log(&mut self, out: &mut O, last: Zxid) {
         out.resume_files(last);
         self.node.log_ends_with(last);

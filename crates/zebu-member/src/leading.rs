@@ -42,7 +42,7 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// The answer to a learner that has asked whether the session of a returning client exists.
+    /// The answer to a learner asking whether a reconnecting client's session exists.
     Revalidation {
         learner: LearnerId,
         session: SessionId,
@@ -67,7 +67,7 @@ impl<O: Outside> Member<O> {
             })
             .collect();
         // Start all waiting syncs first, because a client's sync must take effect before its later requests. The syncs
-        // need not wait for the transactions below: none of these has been acknowledged to a client.
+        // need not wait for the transactions proposed below, as no client has seen those acknowledged.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }
@@ -210,7 +210,7 @@ impl<O: Outside> Member<O> {
             }
             // A learner must not serve clients before it has received the history.
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_leading => {
-                // The learner is not at fault if the configuration that took effect with this epoch names another leader.
+                // If this epoch's configuration names a different leader, the learner is not at fault.
                 let is_retired = has_history && self.peer.as_leader().is_some_and(Leader::is_retired);
                 let why = if is_retired {
                     RETIRED
@@ -227,8 +227,8 @@ impl<O: Outside> Member<O> {
                     .host()
                     .read(|_, outputs| node.learner_revalidates(key, session, timeout_ms, now, outputs));
                 let has_in_flight = valid && node.look_up_in_flight(session).is_some();
-                // A Java follower with observers compares each answer only with its oldest request, and waits forever
-                // if the answers come in another order. Source: `ObserverMaster.revalidateLearnerSession`.
+                // A Java follower that serves observers matches each answer against its oldest request only, so it
+                // waits forever if answers arrive out of order. Source: `ObserverMaster.revalidateLearnerSession`.
                 let is_behind = matches!(&self.duty, Duty::Leading(leading) if leading.is_revalidating(id));
                 if (has_in_flight || is_behind) && !self.has(Fault::RevalidatesEarly) {
                     self.propose(out)?;
@@ -278,8 +278,8 @@ impl<O: Outside> Member<O> {
 
     pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {
-            // This server was an observer without a log, and learned only during the election that it is now a voter.
-            // It must step down, because part of its history is missing on its disk.
+            // This server was an observer without a log, and found out only during the election that it is now a voter.
+            // It must step down, because part of its history is not on disk.
             LeaderEffect::SaveAcceptedEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it was elected for a history of which its disk lacks a part", effects);

@@ -23,8 +23,8 @@ pub(crate) struct Learning<R> {
     connection: u64,
     /// Requests that the leader has not answered yet.
     pub(crate) asked: Asked,
-    /// Sessions whose clients have been active on observers of this follower since its last report to the leader, with
-    /// their timeouts in milliseconds.
+    /// Sessions that were active on this follower's observers since the last report to the leader, with their timeouts
+    /// in milliseconds.
     pub(crate) heard_by_observers: BTreeMap<SessionId, i32>,
     /// Data that accompanies a tree received from the leader. Kept until the tree has been saved to disk.
     received: Option<R>,
@@ -58,7 +58,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns whether `connection` is the current connection to the leader. Returns `false` for an earlier connection,
-    /// and if this server is shutting down and already ignores its leader.
+    /// or if this server is shutting down and already ignoring its leader.
     pub fn is_connection(&self, connection: u64) -> bool {
         let has_left = self.ending.is_some_and(|ending| ending.has_left);
         matches!(&self.duty, Duty::Learning(learning) if learning.connection == connection) && !has_left
@@ -173,7 +173,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Handles the leader's whole tree, which is the state after `zxid`.
+    /// Handles a full tree received from the leader, reflecting the state as of `zxid`.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -233,8 +233,8 @@ impl<O: Outside> Member<O> {
                 let last = self.reload(out, Some(wanted))?.last();
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The connection receives the tree, and reports when it is complete. Drop the old tree now to save memory.
-            // If the connection breaks, the old tree is read from disk again.
+            // The connection receives the new tree and reports when it is complete. Drop the old tree now to save
+            // memory; it is reloaded from disk if the connection breaks.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
                 self.replace_tree(out, Tree::new(settings), false);
@@ -331,9 +331,9 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // The client has reconnected since this request was sent, and must wait for the answer to its later
-            // request. If it continued now, its writes could reach the leader before the later request. If the client
-            // had moved to another server by then, the leader would mistake these late writes for new ones.
+            // The client has reconnected since this REVALIDATE was sent, and must wait for the answer to the newer one.
+            // Otherwise, its writes could reach the leader ahead of that REVALIDATE. If the client had moved to another
+            // server by then, the leader would mistake these stale writes for new ones.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()

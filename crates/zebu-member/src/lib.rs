@@ -1,8 +1,8 @@
 //! The order in which a member of an ensemble does its work.
 //!
 //! [`Member`] connects a [`Node`](zebu_node::Node) (clients, transactions) with a [`Peer`](zebu_zab::Peer) (the
-//! ensemble), and decides in which order work is done. The program that uses the crate (the host program) does the work
-//! and reports the results:
+//! ensemble), and decides the order in which work is done. The host program, which embeds this crate, does the work and
+//! reports the results:
 //!
 //! ```text
 //!                 +------------------ Member -------------------+

@@ -23,12 +23,12 @@ use crate::settling::{Looking, Settling};
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
-/// Minimum time between two handovers of leadership while the disk stays nearly full, in milliseconds. If the same
-/// server is elected again, another handover would not help: the other servers have no quorum without this server, or
-/// their disks are full too.
+/// Minimum time between leadership handovers while the disk stays nearly full, in milliseconds. If the same server is
+/// re-elected, handing over again would not help: either the others lack a quorum without it, or their disks are full
+/// too.
 const MAKE_WAY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 
-/// Time for which a learner that is shutting down waits for the leader's answers to its clients, in milliseconds.
+/// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
 const LAST_ANSWERS_MS_MAX: u64 = 1000;
 
 /// Settings of a member.
@@ -46,17 +46,17 @@ pub struct MemberConfig {
     pub read_only_mode: bool,
     /// `observerMasterPort`: observers learn from followers, which accept them on this port.
     pub observer_master_port: Option<u16>,
-    /// How long an observer tries only followers before it also tries the leader, in milliseconds.
+    /// How long an observer tries to connect to followers before falling back to the leader, in milliseconds.
     pub master_patience_ms: u64,
     /// `observer.electionDelayMs`.
     pub observer_election_delay_ms: u64,
     /// `observer.reconnectDelayMs`.
     pub observer_reconnect_delay_ms: u64,
-    /// Maximum total size of the transactions that wait for this server's disk while other servers already commit them,
+    /// Limit on the backlog of transactions waiting for this server's disk while the other servers commit without it,
     /// in bytes.
     pub unlogged_bytes_max: usize,
-    /// Whether this server has ever been in a committed ensemble configuration. Until then, the server keeps its
-    /// original configuration files, because only they contain the addresses to listen on and the servers to contact.
+    /// Whether this server has ever been in a committed ensemble configuration. Until it has, it keeps its original
+    /// configuration files, which are its only source for the addresses to listen on and the servers to contact.
     pub was_member: bool,
 }
 
@@ -102,13 +102,13 @@ pub struct Member<O: Outside> {
 pub(crate) struct Ending {
     /// Time at which a learner stops listening to its leader, even if clients are still waiting for answers.
     leaves_by: Millis,
-    /// Whether this learner already ignores its leader, so that it receives no more transactions to log.
+    /// Whether this learner has stopped listening to its leader, and so receives no more transactions to log.
     pub(crate) has_left: bool,
 }
 
 /// The current duty of a member, and its state.
 pub(crate) enum Duty<O: Outside> {
-    /// The last role has ended. The member completes its log before it looks for a leader.
+    /// The previous role has ended. The member finishes writing its log before looking for a leader.
     Settling(Settling),
     /// The member looks for a leader.
     Looking(Looking),
@@ -206,7 +206,7 @@ impl<O: Outside> Member<O> {
         &self.peer
     }
 
-    /// Returns the role of this server towards its clients.
+    /// Returns this server's role as seen by its clients.
     pub const fn role(&self) -> MemberRole {
         self.role
     }
@@ -260,7 +260,7 @@ impl<O: Outside> Member<O> {
             }
             replica.is_serving()
         });
-        // Do not let the client wait if this server is shutting down, because it will not serve clients again.
+        // If this server is shutting down, do not keep the client waiting: it will never be served here.
         if !is_served && (self.ending.is_some() || !self.early_clients.add(conn, request, now.mono)) {
             out.host().read(|_, outputs| outputs.close(conn, Close::Now));
         }
@@ -331,8 +331,8 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, notification.change) {
             self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
         }
-        // Between two roles, do not answer election notifications. The answer would still contain the previous role, so
-        // the other servers might vote for the previous leader again.
+        // Do not answer election notifications while between roles. The answer would still report the previous role, so
+        // other servers might vote for the previous leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }
@@ -429,8 +429,8 @@ impl<O: Outside> Member<O> {
             self.note_transfers(out, now);
             self.turn_early_clients_away(out, now);
             self.read_only_if_due(out, now);
-            // After a long delay, a leader may discover here that it no longer leads. In that case, the code below
-            // expires no sessions.
+            // After a long stall, a leader may discover here that it is no longer the leader. In that case, the code
+            // below does not expire any sessions.
             self.ask_peer(out, Peer::tick)?;
         }
         #[cfg(feature = "faults")]
@@ -456,8 +456,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Prevents timeouts of connections over which a tree is being transferred. A transfer may take longer than
-    /// `initLimit`, as long as it makes progress.
+    /// Keeps connections from timing out while they transfer a tree. A transfer may take longer than `initLimit`, as
+    /// long as it makes progress.
     fn note_transfers(&mut self, out: &mut O, now: Millis) {
         let learners = out.take_receiving_learners();
         if self.has(Fault::IgnoresTransfers) {
@@ -547,8 +547,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Refuses writes if the disk of this server is nearly full. If this server leads, it first gives another server
-    /// the opportunity to lead, because that server may have enough disk space.
+    /// Refuses writes if this server's disk is nearly full. A leader first tries to hand over to another server, which
+    /// may have enough space.
     fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         if out.host().has_room() {
             self.node.refuse_writes(false);
@@ -573,9 +573,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Gives up this server's role if its disk cannot keep up while other servers commit transactions without it. These
-    /// transactions are kept in memory until they are logged, and would eventually fill the memory. The server
-    /// completes its log before it takes part in the ensemble again.
+    /// Gives up this server's role if its disk cannot keep up while other servers commit without it. Unlogged
+    /// transactions are held in memory and would eventually exhaust it. The server finishes writing its log before
+    /// rejoining the ensemble.
     fn watch_log(&mut self, out: &mut O) -> Result<(), Stopped> {
         let is_full = self.node.log_mut().byte_len() > self.config.unlogged_bytes_max;
         if !is_full || self.node.applied() <= self.node.last_logged() {
@@ -602,7 +602,7 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin_to_end(&mut self, out: &mut O) -> Result<(), Stopped> {
-        // A learner that already ignores its leader must not listen to it again, because it has missed messages.
+        // A learner that has stopped listening to its leader must not resume, because it has missed messages.
         if self.ending.is_some() {
             return Ok(());
         }
@@ -617,10 +617,10 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Makes a learner that is shutting down ignore its leader as soon as its own clients need no more answers.
-    /// Otherwise, it could never finish its log while clients of other servers keep writing.
+    /// During shutdown, makes a learner stop listening to its leader once its own clients have all their answers.
+    /// Otherwise, writes from other servers' clients could keep it from ever finishing its log.
     fn leave_leader(&mut self, now: Millis) {
-        // The driver delivers client events in portions. If some have arrived since the last turn, more may follow.
+        // The driver delivers client events in batches. If any arrived since the last turn, more may follow.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;
@@ -631,7 +631,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns whether this server has logged all its transactions, applied all committed ones, and needs nothing from
-    /// other servers. If `is_late`, the time to wait for other servers is over.
+    /// other servers. If `is_late` is set, the wait for other servers has timed out and the last condition is skipped.
     pub fn is_finished(&self, is_late: bool) -> bool {
         !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }

@@ -54,8 +54,8 @@ impl<O: Outside> Member<O> {
         self.peer.members().is_news(config.version, own).then_some(config)
     }
 
-    /// Decodes a configuration that another server has sent on the election port. Ignores the configuration unless the
-    /// sender is a member of it, or of this server's committed configuration.
+    /// Decodes a configuration received on the election port. It is ignored unless the sender is a member of either the
+    /// received configuration or this server's committed one.
     pub(crate) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|_| self.peer.members().is_dynamic())?;
         match self.read_config(text) {

@@ -9,8 +9,8 @@ use zebu_proto::{OpCode, Zxid};
 /// Decodes a packet sent by a leader.
 ///
 /// # Errors
-/// If the packet does not come from a leader, or if it or its transaction cannot be decoded. A transaction that cannot
-/// be applied must not be logged.
+/// If the packet is not a leader message, or if the packet or its transaction cannot be decoded. This keeps
+/// transactions that cannot be applied out of the log.
 pub fn decode_leaders(packet: &QuorumPacket<'_>) -> Result<LeaderMessage<Bytes>, DecodeError> {
     let message = LeaderMessage::decode_as(packet, Bytes::copy_from_slice)?;
     if let Some((zxid, txn)) = message.transaction()
@@ -33,8 +33,8 @@ pub fn decode_learners(packet: QuorumPacket<'_>) -> Result<LearnerMessage<Bytes>
     LearnerMessage::decode_as(packet, Bytes::copy_from_slice)
 }
 
-/// Returns the serialized ensemble configuration in a leader's message, if there is one. `NEWLEADER` contains a
-/// configuration, and so does a transaction that changes it.
+/// Returns the serialized ensemble configuration in a leader's message, if any. `NEWLEADER` messages and
+/// reconfiguration transactions carry one.
 pub(crate) fn config_text(message: &LeaderMessage<Bytes>) -> Option<Bytes> {
     if let LeaderMessage::NewLeader { config, .. } = message {
         return config.clone();
@@ -53,8 +53,8 @@ pub(crate) fn config_text(message: &LeaderMessage<Bytes>) -> Option<Bytes> {
 /// Returns whether an acknowledgement of `zxid` also acknowledges `before`, the previous zxid. A learner that
 /// acknowledges a proposal has also logged all earlier ones.
 ///
-/// A zxid with counter 0 acknowledges the leader's history, which is always acknowledged separately. A transaction with
-/// the last counter value has no successor in its epoch.
+/// A zxid with counter 0 stands for the leader's history, which is always acknowledged separately. A transaction with
+/// the maximum counter value has no successor in its epoch.
 pub const fn ack_includes(zxid: Zxid, before: Zxid) -> bool {
     before.counter() > 0 && zxid.counter() > 1 && zxid.0 == before.0.wrapping_add(1)
 }
@@ -67,8 +67,8 @@ mod tests {
     fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // An acknowledgement does not also acknowledge the leader's history (counter 0) or a transaction before a gap.
-        // A transaction does not count as its own predecessor.
+        // An acknowledgement does not cover the leader's history (counter 0) or a transaction before a gap. Nor does a
+        // transaction count as its own predecessor.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

@@ -1,5 +1,5 @@
-//! A follower that serves observers. It forwards their requests to the leader together with those of its own clients.
-//! The leader's answers to all of them arrive on one connection.
+//! A follower that serves observers. It forwards their requests to the leader along with its own clients' requests, and
+//! receives all the answers on one connection.
 //!
 //! Source: `ObserverMaster`, `FollowerRequestProcessor`, `FollowerZooKeeperServer.sync`.
 
@@ -17,7 +17,7 @@ use crate::member::{Duty, Member};
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
-    /// Handles a message from an observer that learns from this follower.
+    /// Handles a message from an observer attached to this follower.
     pub(crate) fn observer_said(
         &mut self,
         out: &mut O,
@@ -42,7 +42,7 @@ impl<O: Outside> Member<O> {
                 return self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects));
             }
             LearnerMessage::Ping { sessions, .. } => {
-                // Do not inform the leader now: the reply to its next ping includes these sessions. Ignore unknown
+                // No need to notify the leader now: these sessions are included in the next ping reply. Ignore unknown
                 // sessions, so that observers cannot fill this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
                     if node.sessions().handle(*session).is_some() {
@@ -76,9 +76,9 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Java observers also forward requests that clients must not send. Replace these and late requests with
-                // a multi that cannot be decoded. Every leader rejects it with an error transaction, for which the
-                // observer is waiting.
+                // Java observers also forward requests that clients are not allowed to send. Replace those, and any
+                // late requests, with an undecodable multi. Every leader rejects it with an error transaction, which
+                // gives the observer the answer it is waiting for.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

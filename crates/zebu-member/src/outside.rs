@@ -14,8 +14,8 @@ use crate::routes::Route;
 
 /// The disk of a member, its connections to other servers, and its saved ensemble configurations.
 ///
-/// If a function can fail with [`Stopped`] and returns `Ok`, its effect is durable. Messages on the same connection
-/// arrive in the order in which they were sent, but delivery is not guaranteed.
+/// When a function that can fail with [`Stopped`] returns `Ok`, its effect is durable. Messages on one connection
+/// arrive in order, but delivery is not guaranteed.
 pub trait Outside {
     /// Clients, applied state and log.
     type Host: Host;
@@ -78,7 +78,7 @@ pub trait Outside {
     /// Replaces the applied tree. Called only while no client is being served.
     fn replace_tree(&mut self, tree: Tree);
 
-    /// Starts to read a part of the log for a learner in the background. The program reports the result by calling
+    /// Starts a background read of part of the log for a learner. The host program reports the result by calling
     /// `log_read`.
     fn read_log(&mut self, read: LogRead);
 
@@ -97,7 +97,7 @@ pub trait Outside {
 
     // Other servers.
 
-    /// Sets the servers with which to communicate on the election port.
+    /// Sets which servers to talk to on the election port.
     fn meet(&mut self, members: &Members);
 
     /// Applies an ensemble configuration that has taken effect: changes this server's ports and addresses accordingly.
@@ -109,8 +109,8 @@ pub trait Outside {
     /// Opens a port for learners. It stays open until [`Outside::end_links`].
     fn open_port(&mut self, port: LearnerPort);
 
-    /// Waits for `delay_ms`, then connects to the first server in `routes` that can be reached. The program passes the
-    /// number `connection` with every event from this connection. A connection with a higher number replaces this one.
+    /// Waits for `delay_ms`, then connects to the first reachable server in `routes`. The host program tags every event
+    /// from this connection with the id `connection`. A connection with a higher id replaces this one.
     fn connect(&mut self, connection: u64, routes: Vec<Route>, delay_ms: u64);
 
     /// Sends a message to a learner.
@@ -125,7 +125,7 @@ pub trait Outside {
     /// Sends a message to the leader.
     fn send_to_leader(&mut self, message: &LearnerMessage<Bytes>);
 
-    /// Passes all messages sent so far to the sockets.
+    /// Flushes all queued messages to the sockets.
     fn flush_links(&mut self);
 
     /// Returns the learners that have made progress in receiving a tree since the last call.

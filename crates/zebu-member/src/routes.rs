@@ -45,7 +45,7 @@ impl<O: Outside> Member<O> {
         out.random_below(self.config.observer_reconnect_delay_ms)
     }
 
-    /// Returns the servers that can provide the history of `leader`, in the order in which to try to connect to them.
+    /// Returns the servers that can provide the history of `leader`, in the order they should be tried.
     pub(crate) fn routes(&mut self, out: &mut O, leader: Sid) -> Vec<Route> {
         let members = self.peer.members();
         let Some(port) = self.config.observer_master_port.filter(|_| self.peer.is_observer()) else {
@@ -56,8 +56,8 @@ impl<O: Outside> Member<O> {
         let mut routes = masters(members.committed(), leader, port, self.master.last, |end| {
             out.random_below(end)
         });
-        // An observer should not burden the leader if the followers are unavailable only briefly. If no follower
-        // accepts the observer for a long time, however, burdening the leader is better than no service.
+        // Observers should not add load to the leader during a brief follower outage. But if no follower accepts this
+        // observer for a long time, using the leader is better than having no service.
         if routes.is_empty() || now.since(since) >= self.config.master_patience_ms {
             routes.extend(leader_route(members, leader));
         }
@@ -80,8 +80,8 @@ fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     (!addresses.is_empty()).then_some(Route { sid: leader, addresses })
 }
 
-/// Returns the routes to all voters except the leader, in random order. The server from which this observer learned
-/// before (`last`) comes last.
+/// Returns the routes to all voters except the leader, in random order. The voter this observer used previously
+/// (`last`) goes at the end.
 fn masters(
     config: &QuorumConfig,
     leader: Sid,

@@ -1,4 +1,5 @@
-//! The time between two roles: a server stops serving clients, completes its history on disk, and looks for a leader.
+//! The transition between roles: a server stops serving clients, finishes writing its history to disk, and looks for a
+//! leader.
 
 use zebu_node::{Close, Host, Node, NodeRole, Now, Outputs as _, Replica, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
@@ -11,7 +12,7 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time between two handovers of leadership that are caused by a nearly full disk, if another server has led in
+/// Minimum time between leadership handovers caused by a nearly full disk, when another server has been leader in
 /// between.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
@@ -36,8 +37,8 @@ impl<O: Outside> Member<O> {
     pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
         let role = self.role;
-        // Reply to the clients whose transactions are committed. A leader that hands over its leadership steps down as
-        // soon as its last transaction is committed, before it has replied.
+        // Reply to clients whose transactions are committed. During a handover, the leader steps down as soon as its
+        // last transaction commits, so these replies may still be pending.
         self.commit(out)?;
         self.stop_serving(out);
         // A voter must continue with the history on disk, because transactions that are only in memory can be lost.
@@ -55,8 +56,8 @@ impl<O: Outside> Member<O> {
         });
         let now = out.host().now().mono;
         if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
-            // Another server has led since this server handed over its leadership. This server may therefore hand it
-            // over again when its disk is nearly full.
+            // Another server has been leader since this server's last handover, so allow a new handover if the disk is
+            // nearly full.
             self.made_way_at = None;
         }
         self.duty = Duty::Settling(Settling {
@@ -75,7 +76,7 @@ impl<O: Outside> Member<O> {
         if settling.not_before.is_some_and(|at| at > now) {
             return Ok(());
         }
-        // The waiting time is over. Clear it, because a time in the past would wake this server again and again.
+        // The wait is over. Clear the deadline, because a time in the past would keep waking this server.
         settling.not_before = None;
         // A server that is shutting down does not vote. After a restart, it continues with the history that it has
         // logged.
@@ -114,11 +115,11 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Starts to serve read-only clients if the server has not found a leader for long enough.
+    /// Starts serving read-only clients once the server has been without a leader long enough.
     ///
-    /// These clients see the history with which this server entered the election. The last transactions in this history
-    /// may be uncommitted. The clients cannot change anything. (Java ZooKeeper creates transactions for their sessions,
-    /// which have zxids but are not in the log. It later offers these transactions to learners: ZOOKEEPER-3526.)
+    /// Read-only clients see the history this server had when it entered the election, whose last transactions may be
+    /// uncommitted. They cannot change anything. (Java ZooKeeper creates transactions for their sessions, assigns them
+    /// zxids without logging them, and later offers them to learners: ZOOKEEPER-3526.)
     ///
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
     pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {

@@ -1,10 +1,10 @@
 //! An observer that writes neither a log nor snapshots (`syncEnabled=false`). It keeps transactions from its leader
 //! only in memory.
 //!
-//! The observer's disk contains the history with which it was started, or the last whole tree that a leader has sent.
-//! After a restart, the observer continues from there and gets the missing transactions from its leader. `currentEpoch`
-//! remains the epoch of the history on disk. Otherwise, if the observer became a voter, other servers would consider
-//! its history newer than it is.
+//! The observer's disk holds the history it started with, or the last full tree received from a leader. After a
+//! restart, the observer resumes from there and fetches the missing transactions from its leader. `currentEpoch` stays
+//! at the epoch of the on-disk history. Otherwise, if the observer became a voter, other servers would think its
+//! history is newer than it really is.
 //!
 //! Source: `ObserverZooKeeperServer.syncRequestProcessorEnabled`.
 
@@ -13,8 +13,8 @@ use crate::member::Member;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
-    /// Returns whether other servers may rely on this server's history, because it is a voter or a pending
-    /// reconfiguration makes it one.
+    /// Returns whether this server is a voter, or will become one through a pending reconfiguration. If so, other
+    /// servers may rely on its history.
     fn is_to_vote(&self) -> bool {
         !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid)
     }

@@ -54,7 +54,7 @@ impl DigestAlgorithm {
 pub struct AuthConfig {
     /// Hash function of the digest scheme.
     pub algorithm: DigestAlgorithm,
-    /// Whether `DigestAuthenticationProvider.enabled` is false.
+    /// Set if `DigestAuthenticationProvider.enabled` is false.
     pub digest_disabled: bool,
     /// `DigestAuthenticationProvider.superDigest`: a client with this digest has all permissions.
     pub super_digest: Option<String>,

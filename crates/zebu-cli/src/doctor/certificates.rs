@@ -16,14 +16,14 @@ const DAY: u64 = 24 * 3600;
 /// A use of key and trust stores.
 #[derive(Clone, Copy)]
 struct Purpose {
-    /// The peers or the port for which the stores are used.
+    /// The peers or port that the key store and trust store are used for.
     name: &'static str,
     /// Consequence of a missing or invalid store.
     without: &'static str,
 }
 
 impl Purpose {
-    /// A use for which the stores are required: without them, the server does not start.
+    /// Creates a purpose whose stores are mandatory: the server will not start without them.
     const fn needed(name: &'static str) -> Self {
         let without = "the server does not start without this file";
         Self { name, without }

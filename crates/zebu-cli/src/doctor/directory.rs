@@ -17,11 +17,10 @@ const AREA: &str = "data";
 /// Maximum number of names in one finding.
 const NAMES_MAX: usize = 5;
 
-/// Maximum number of snapshots without a warning if automatic purging is off. More snapshots suggest that nobody
-/// deletes old ones.
+/// Warn if there are more snapshots than this and automatic purging is off: it suggests that nobody deletes old ones.
 const SNAPSHOTS_MAX: usize = 20;
 
-/// Files in `version-2`, apart from logs and snapshots, that zebu or Java ZooKeeper creates.
+/// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
 const KNOWN: [&str; 9] = [
     "acceptedEpoch",
     "currentEpoch",
@@ -34,7 +33,7 @@ const KNOWN: [&str; 9] = [
     ".lock",
 ];
 
-/// Examines the data directories, and the files with passwords that the configuration names.
+/// Examines the data directories and any password files named in the configuration.
 pub(super) fn examine(config: &Config, findings: &mut Findings) {
     let (data, log) = (&config.data_dir, &config.data_log_dir);
     let is_separate = data != log;
@@ -73,7 +72,7 @@ struct Contents {
     logs: Vec<String>,
     snapshots: Vec<String>,
     empty_snapshots: Vec<String>,
-    /// Files in which a server saved the bytes that it removed from a log.
+    /// Files holding bytes that a server cut from a log.
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
@@ -273,7 +272,7 @@ impl Contents {
     }
 }
 
-/// Joins the names with commas. A long list is shortened to the first few names and the number of remaining ones.
+/// Joins the names with commas. A long list is cut to the first few names plus a count of the rest.
 fn some_of(names: &[String]) -> String {
     let mut names: Vec<&str> = names.iter().map(String::as_str).collect();
     names.sort_unstable();
@@ -286,7 +285,7 @@ fn some_of(names: &[String]) -> String {
     }
 }
 
-/// Warns about files with keys or passwords that every user of the machine can read.
+/// Warns about world-readable files that contain keys or passwords.
 fn secrets(config: &Config, findings: &mut Findings) {
     let mut files: Vec<PathBuf> = config.sasl.jaas_file.iter().cloned().collect();
     let settings = [

@@ -15,8 +15,7 @@ use crate::size::size;
 
 const AREA: &str = "disk";
 
-/// Size of the test file for measuring flushes. Like a transaction log, the file gets its full length before the first
-/// measured write.
+/// Size of the test file used to time flushes. Like a transaction log, it is preallocated before the first timed write.
 const FILE_BYTES: usize = 1 << 20;
 /// Size of each flushed write, in bytes: the smallest block that a disk writes.
 const WRITE_BYTES: usize = 4 << 10;
@@ -27,12 +26,12 @@ const MEASURING_MAX: Duration = Duration::from_secs(1);
 /// Time after which the disk counts as stuck.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Limit for the median duration of a flush. Above it, a single client completes fewer than 100 writes per second.
+/// Warning threshold for the median flush time. Above it, a single client gets fewer than 100 writes per second.
 const SLOW: Duration = Duration::from_millis(10);
 /// A single flush that takes this long delays all clients noticeably, and other servers may suspect a failure.
 const VERY_SLOW: Duration = Duration::from_secs(1);
 
-/// File systems in memory (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost when the machine restarts.
+/// In-memory file systems (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost on reboot.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Examines the disks of the data directories.
@@ -136,8 +135,7 @@ fn flushes(directory: &Path, findings: &mut Findings) {
     }
 }
 
-/// Runs a function in a new thread. Returns `None` if the function takes longer than `patience`. The thread is not
-/// stopped in this case.
+/// Runs a function on a new thread. If it takes longer than `patience`, returns `None` and leaves the thread running.
 fn within<T: Send + 'static>(patience: Duration, run: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, receiver) = mpsc::channel();
     let thread = thread::Builder::new().spawn(move || {
@@ -148,8 +146,8 @@ fn within<T: Send + 'static>(patience: Duration, run: impl FnOnce() -> T + Send 
     receiver.recv_timeout(patience).ok()
 }
 
-/// Writes and flushes small blocks in a temporary file. Returns the duration of each flush in ascending order. There is
-/// at least one.
+/// Writes and flushes small blocks to a temporary file. Returns the flush durations in ascending order; the list is
+/// never empty.
 fn measure(directory: &Path) -> io::Result<Vec<Duration>> {
     let path = directory.join(format!("zebu-doctor.{}", std::process::id()));
     let file = OpenOptions::new().write(true).create_new(true).open(&path)?;

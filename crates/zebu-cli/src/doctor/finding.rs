@@ -36,7 +36,7 @@ pub(super) struct Finding {
     pub(super) area: &'static str,
     /// What was found.
     pub(super) fact: String,
-    /// Explanation of the fact, and advice on what to do. Empty if nothing needs to be done.
+    /// What the finding means and what to do about it. Empty if no action is needed.
     pub(super) advice: String,
 }
 

@@ -9,7 +9,7 @@ use super::finding::{Findings, Severity};
 /// limit and many clients refuses connections.
 const FILES_WANTED: u64 = 10_000;
 
-/// Names of programs that set the clock, as in `/proc/PID/comm`, which has at most 15 characters.
+/// Names of programs that set the clock, as they appear in `/proc/PID/comm` (truncated to 15 characters).
 const TIME_SERVICES: [&str; 8] = [
     "chronyd",
     "ntpd",

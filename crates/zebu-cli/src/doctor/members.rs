@@ -33,7 +33,7 @@ const OWN_SETTINGS: [&str; 12] = [
 /// Maximum number of nodes in one finding.
 const PATHS_MAX: usize = 5;
 
-/// Maximum difference between two clocks without a warning, in milliseconds.
+/// Warn if two clocks differ by more than this many milliseconds.
 const CLOCKS_MS_MAX: u64 = 1000;
 
 /// The servers to examine.
@@ -47,7 +47,7 @@ pub(super) struct Members<'a> {
 impl Members<'_> {
     pub(super) fn examine(&self, ask: &Ask, findings: &mut Findings) {
         if self.servers.is_empty() {
-            // Add no note if the configuration file is invalid, because this has already been reported.
+            // Skip the note if the configuration file is invalid, because that was already reported.
             if self.config.is_some() {
                 let advice =
                     "name the client addresses of running servers; a port that accepts only TLS needs --trust-store";
@@ -99,7 +99,7 @@ impl Members<'_> {
             .map_or(0, |sid| sid.0);
         let configured = seen.iter().filter_map(|one| one.configured.as_ref().ok());
         let mut own = configured.filter(|configured| configured.sid == Some(own_id));
-        // All standalone servers have the id 0. If there are several, it is not known which of them uses this file.
+        // All standalone servers have id 0, so if there are several, there is no way to know which one uses this file.
         let (Some(own), None) = (own.next(), own.next()) else {
             return;
         };
@@ -132,7 +132,7 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
         };
         findings.good("members", state);
     }
-    // Add no advice, because the description of each problem already contains it.
+    // No separate advice is needed, because each problem description already includes it.
     for problem in verdict.problems {
         findings.problem("members", problem, "");
     }
@@ -252,10 +252,11 @@ fn clocks(seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Reports ephemeral nodes whose session does not exist. Such nodes are never deleted, and can block locks and elections
-/// of applications.
+/// Reports ephemeral nodes whose session does not exist. Such nodes are never deleted, and can block applications'
+/// locks and elections.
 fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
-    // Check only the leader or a standalone server. These servers expire the sessions, so they know all of them.
+    // Check only the leader or a standalone server: it is in charge of expiring sessions, so it knows about all of
+    // them.
     let mut deciding = seen.iter().filter(|one| {
         let served = one.served.as_ref();
         served.is_ok_and(|served| matches!(served.mode, Mode::Leader | Mode::Standalone))
@@ -267,8 +268,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
         let bytes = ask.send(&one.server, "dump").map_err(|error| error.to_string())?;
         orphans(&String::from_utf8_lossy(&bytes)).ok_or_else(|| "it does not answer the word dump".to_owned())
     };
-    // A session that was created while the server wrote the first response may be missing from it. Report only nodes
-    // whose session is also missing from the second response.
+    // The first response may miss a session created while the server was writing it. Report a node only if its session
+    // is missing from the second response too.
     let confirmed = dump().and_then(|first| match first.is_empty() {
         true => Ok(first),
         false => dump().map(|second| first.intersection(&second).cloned().collect()),
@@ -305,8 +306,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Returns the ephemeral nodes in a response to `dump` that belong to no listed session, with the ids of their owners.
-/// Returns `None` if the response has another format.
+/// Parses a `dump` response and returns the ephemeral nodes whose session is not listed, with their owner ids. Returns
+/// `None` if the format is not recognized.
 fn orphans(dump: &str) -> Option<BTreeSet<(String, String)>> {
     let (sessions, rest) = dump.split_once("ephemeral nodes dump:")?;
     let (nodes, _) = rest.split_once("Connections dump:")?;

@@ -1,7 +1,7 @@
 //! `zebu doctor`: examines a server's machine, files and settings, and the running members of its ensemble.
 //!
 //! Each module examines one subject and adds its [`finding`]s. Nothing here disturbs a running server: no file is
-//! locked, and only a temporary file without a name is written.
+//! locked, and the only writes go to an unnamed temporary file.
 
 mod certificates;
 mod directory;
@@ -141,8 +141,8 @@ impl Doctor {
     }
 }
 
-/// Separates the configuration file from the server addresses. An argument is a file if such a file exists, or if the
-/// argument looks like a path.
+/// Separates the configuration file from the server addresses. An argument is treated as a file if it names an existing
+/// file or looks like a path.
 fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), String> {
     let mut file = None;
     let mut servers = Vec::new();
@@ -163,7 +163,7 @@ fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), Strin
     Ok((file, servers))
 }
 
-/// Returns the client addresses of this server and of the others in the list of servers.
+/// Returns the client addresses of this server and of the other servers in the server list.
 fn listed(config: &Config, uses_tls: bool) -> Vec<Server> {
     let membership = &config.ensemble.membership;
     let own_id = config.server_id.filter(|_| config.is_distributed());

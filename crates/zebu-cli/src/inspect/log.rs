@@ -17,8 +17,8 @@ use super::records::{Record, Records, RecordsError};
 use super::{InspectError, RECORD_BYTES_MAX, one_line};
 use crate::date::{self, date};
 
-/// The first line of the output. The database id is always shown as 0, as in the files of Java ZooKeeper. zebu stores
-/// something else in this field of the file.
+/// The first line of the output. It always shows database id 0, the value in Java ZooKeeper's files, because zebu uses
+/// that header field for something else.
 pub(super) const FIRST_LINE: &str = "ZooKeeper Transactional Log File with dbid 0 txnlog format version 2";
 
 /// Prints all transactions, including those after a damaged one. Then checks whether a server would accept the file.
@@ -37,8 +37,8 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     });
     let is_whole = match printed {
         Ok(()) => true,
-        // An incomplete record does not always mean that the file is damaged: a server may be writing the record at
-        // this moment. `check` decides.
+        // An incomplete record does not always mean damage: a server may still be writing it. Leave the decision to
+        // `check`.
         Err(InspectError::Records(error)) if !matches!(error, RecordsError::Io { .. }) => false,
         Err(error) => return Err(error),
     };
@@ -71,8 +71,8 @@ pub(super) fn print_records(
     Ok(())
 }
 
-/// Checks whether a server would accept a log file. `first` is the zxid of the first transaction. It is needed if the
-/// file name does not contain this zxid.
+/// Checks whether a server would accept a log file. `first` is the zxid of the first transaction, which is needed if
+/// the file name does not include it.
 fn check(path: &Path, first: Zxid) -> Result<(), InspectError> {
     let file = LogFile::at(&RealDisk, path).or_else(|error| match error {
         StoreError::Name { path } => Ok(LogFile {
@@ -168,7 +168,8 @@ mod tests {
     use super::super::testing::{inspected, log_with};
     use super::*;
 
-    /// The lines without line breaks were recorded from zkTxnLogToolkit.sh of ZooKeeper 3.9.5.
+    /// The expected lines were recorded from ZooKeeper 3.9.5's zkTxnLogToolkit.sh, except for the one containing a line
+    /// break.
     #[test]
     fn transactions_have_the_text_of_java_zookeeper() {
         let create = Txn::Create(CreateTxn {

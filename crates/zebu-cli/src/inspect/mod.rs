@@ -23,7 +23,7 @@ use crate::exit_codes;
 use records::{MAGIC as LOG_MAGIC, RecordsError, read_up_to};
 pub(crate) use snapshot::is_undamaged;
 
-/// Maximum length of a transaction or a node, in bytes. The length of the file limits the memory for reading it.
+/// Maximum length of a transaction or node, in bytes. Actual memory use is bounded by the file size.
 const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Print the transactions in a log file, or the nodes in a snapshot.
@@ -68,7 +68,7 @@ enum InspectError {
     Output(#[from] io::Error),
     #[error(transparent)]
     Records(#[from] RecordsError),
-    /// A server refuses a log with a wrong checksum, and the transaction may be undamaged.
+    /// A checksum is wrong, so a server would refuse the log even though the transaction itself may be intact.
     #[error(
         "{}. If neither is possible, `zkTxnLogToolkit.sh -r {}` writes a copy with new checksums",
         .0,
@@ -125,8 +125,8 @@ enum FileKind {
 }
 
 impl FileKind {
-    /// Decides by the first bytes of a file, because copies have any name. The name only decides if these bytes are
-    /// damaged or missing.
+    /// Detects the file type from its first bytes, because a copied file can have any name. Falls back to the name only
+    /// if those bytes are damaged or missing.
     fn of(path: &Path) -> Result<Self, InspectError> {
         let at = |source| InspectError::File {
             path: path.to_owned(),
@@ -151,7 +151,7 @@ impl FileKind {
         }))
     }
 
-    /// Returns the snapshot in a file, for tools that only read snapshots.
+    /// Returns the given file as a snapshot, for tools that accept only snapshots.
     fn snapshot(path: &Path) -> Result<SnapshotFile, InspectError> {
         match Self::of(path)? {
             Self::Snapshot(file) => Ok(file),

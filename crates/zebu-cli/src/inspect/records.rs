@@ -24,7 +24,7 @@ const PREFIX_BYTES: usize = 12;
 /// Last byte of each record.
 const END_MARK: u8 = b'B';
 
-/// The reason why no further record can be read.
+/// Why no more records can be read.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecordsError {
     #[error("{}: {source}", path.display())]
@@ -33,7 +33,7 @@ pub(super) enum RecordsError {
     Header(PathBuf),
     #[error("Unreasonable length = {len} of the record at byte {offset}")]
     Length { offset: u64, len: i32 },
-    /// The message is that of Java ZooKeeper, which does not show the offset.
+    /// The message matches Java ZooKeeper's, so it omits the offset.
     #[error("Last transaction was partial, at byte {0}")]
     Partial(u64),
     #[error("The record at byte {offset} is not a transaction: {error}")]
@@ -73,7 +73,7 @@ impl Record {
     }
 }
 
-/// The records of a log file, in the order of the file.
+/// The records of a log file, in file order.
 #[derive(Debug)]
 pub(super) struct Records {
     path: PathBuf,
@@ -110,11 +110,11 @@ impl Records {
         &self.header
     }
 
-    /// Returns the next record, or `None` at the end of the log. As in Java ZooKeeper, the log ends where the file ends,
-    /// even inside a record, and where a record has the length 0.
+    /// Returns the next record, or `None` at the end of the log. As in Java ZooKeeper, the log ends at a zero-length
+    /// record or at the end of the file, even in the middle of a record.
     ///
     /// # Errors
-    /// If the file cannot be read, or the next record has an impossible length or no end mark.
+    /// If the file cannot be read, or the next record has an impossible length or no end marker.
     pub(super) fn next(&mut self) -> Result<Option<Record>, RecordsError> {
         let offset = self.offset;
         let mut prefix = [0; PREFIX_BYTES];
@@ -129,7 +129,7 @@ impl Records {
         }
         let wanted = usize::try_from(len).ok().filter(|len| *len <= RECORD_BYTES_MAX);
         let wanted = wanted.ok_or(RecordsError::Length { offset, len })?;
-        // The length may be wrong, so memory is only allocated for bytes that exist.
+        // The length may be corrupt, so allocate memory only for bytes actually read.
         let mut body = Vec::new();
         let whole = self.file.by_ref().take(wanted as u64 + 1).read_to_end(&mut body);
         let whole = whole.map_err(|source| self.error(source))?;

@@ -34,7 +34,7 @@ pub(super) fn print(
         summary.add(&part);
         Ok(())
     })?;
-    // Java ZooKeeper counts the root twice, under the names `/` and ``.
+    // Java ZooKeeper counts the root twice: once as `/` and once as the empty path.
     writeln!(out, "ZNode Details (count={}):", summary.nodes + 1)?;
     read(file, &mut |part| match part {
         Part::Node(node) => print_node(&node, with_data, zone, out),
@@ -77,7 +77,8 @@ pub(super) fn print_sizes(file: &SnapshotFile, out: &mut dyn Write) -> Result<()
         }
         Ok(())
     })?;
-    // Compare the paths name by name, not character by character, so that each node is followed by all nodes below it.
+    // Compare paths component by component, not character by character, so that each node is directly followed by its
+    // descendants.
     nodes.sort_by(|(a, _), (b, _)| names(a).cmp(names(b)));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let about = json!({ "progname": "zebu", "progver": env!("CARGO_PKG_VERSION"), "timestamp": now.as_secs() });

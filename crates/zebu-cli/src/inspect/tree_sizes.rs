@@ -18,7 +18,7 @@ pub(super) struct Subtree {
     pub(super) bytes: i64,
 }
 
-/// Returns the subtrees of all nodes in a snapshot. Each node is followed by all nodes below it.
+/// Returns the subtree of every node in a snapshot. Each node is directly followed by its descendants.
 ///
 /// # Errors
 /// If the snapshot is damaged.
@@ -38,7 +38,7 @@ pub(super) fn subtrees(file: &SnapshotFile) -> Result<Vec<Subtree>, InspectError
         Ok(())
     })?;
     nodes.sort_by(|a, b| names(&a.path).cmp(names(&b.path)));
-    // Indexes of the nodes above the current one, starting with the root.
+    // Indexes of the current node's ancestors, starting with the root.
     let mut above: Vec<usize> = Vec::new();
     for index in 0..nodes.len() {
         while above

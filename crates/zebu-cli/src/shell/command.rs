@@ -12,7 +12,7 @@ use super::path::{NodePath, PathError};
 use super::spec::{COMMANDS, Spec, Verb};
 use super::words::{Unclosed, Word};
 
-/// A complete command. Everything that can be checked without a server has been checked.
+/// A fully parsed command, validated as far as possible without a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the table in `spec` describes each command")]
 pub(crate) enum Command {
@@ -144,7 +144,7 @@ pub(crate) enum Members {
     File(String),
     /// Comma-separated list of all members.
     All(String),
-    /// Changes to the current members: comma-separated lists of those that join and those that leave.
+    /// Incremental changes: comma-separated lists of joining and leaving servers.
     Change {
         joining: Option<String>,
         leaving: Option<String>,
@@ -169,7 +169,7 @@ pub(crate) enum Limit {
 }
 
 impl Limit {
-    /// All kinds of limits with their option letters.
+    /// Every kind of quota limit, with its option letter.
     const ALL: [(&'static str, Self); 4] = [
         ("n", Self::SoftNodes),
         ("b", Self::SoftBytes),
@@ -228,13 +228,13 @@ pub(crate) enum UsageError {
     /// The data is not valid base64.
     #[error("the data is not valid base64: {0}")]
     Base64(base64::DecodeError),
-    /// The options exclude each other, or a required option is missing.
+    /// The options are mutually exclusive, or a required option is missing.
     #[error("{0}")]
     Combination(&'static str),
-    /// The history has no line with this number. The message is that of Java ZooKeeper.
+    /// The history has no line with this number. The message matches Java ZooKeeper's.
     #[error("Command index out of range")]
     Redo,
-    /// The line to repeat is itself a `redo`, so it could repeat forever. The message is that of Java ZooKeeper.
+    /// The line to repeat is itself a `redo`, which could loop forever. The message matches Java ZooKeeper's.
     #[error("No redoing redos")]
     RedoOfRedo,
     /// The path is invalid.
@@ -324,13 +324,13 @@ fn distance(a: &str, b: &str) -> usize {
 /// What to do with words after the last argument of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Surplus {
-    /// Reject the command. Surplus words usually come from text with spaces that should have been quoted.
+    /// Reject the command. Extra words usually mean that text containing spaces was not quoted.
     Refused,
     /// Ignore the surplus words, as zkCli does.
     Ignored,
 }
 
-/// A parsed command. If some of its words have no effect, `remark` informs the user.
+/// A parsed command. If any of its words were ignored, `remark` holds a message for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Parsed {
     pub(crate) command: Command,
@@ -413,9 +413,9 @@ impl Given {
         })
     }
 
-    /// Handles surplus words. Before ZooKeeper 3.5, a watch or a version was given as a plain last word, without an
-    /// option. zkCli ignores such a version, and changes the node whatever its version is. Only scripts for zkCli get
-    /// this behaviour.
+    /// Handles extra words. Before ZooKeeper 3.5, a watch or version was passed as a bare trailing word rather than an
+    /// option. zkCli now ignores a trailing version and changes the node unconditionally. This shell does the same only
+    /// for zkCli scripts.
     fn take_surplus(&mut self, surplus: Surplus) -> Result<Option<String>, UsageError> {
         let command = self.spec.name;
         let words = std::mem::take(&mut self.surplus);
@@ -441,7 +441,7 @@ impl Given {
         self.options.iter().any(|(option, _)| *option == name)
     }
 
-    /// Returns the value of an option. If the option is repeated, the last value counts.
+    /// Returns the value of an option. If the option is repeated, the last value wins.
     fn value(&self, name: &str) -> Option<&str> {
         self.options
             .iter()
@@ -703,7 +703,7 @@ impl Given {
         }
     }
 
-    /// Returns the watcher type that the options select. If several are given, the first in zkCli's order counts.
+    /// Returns the watcher type selected by the options. If several are given, zkCli's order of precedence applies.
     fn watcher_type(&self) -> WatcherType {
         if self.has("c") {
             WatcherType::Children

@@ -1,5 +1,5 @@
-//! Completes the word at the cursor: the first word as a command, words with a dash as options, and words with a slash
-//! as paths.
+//! Completes the word at the cursor. The first word completes to a command, a word starting with a dash to an option,
+//! and one starting with a slash to a path.
 
 use super::client::child_path;
 use super::context::Context;
@@ -80,7 +80,7 @@ fn word(text: &str, end: &str) -> Candidate {
     }
 }
 
-/// Completes a path. Offers nothing if there is no connection, because a key press must not wait for one.
+/// Completes a path. Offers nothing while disconnected, because a key press must never block waiting for a connection.
 fn paths(context: &Context, prefix: &str) -> Vec<Candidate> {
     let Some((parent, name)) = prefix.rsplit_once('/') else {
         return Vec::new();

@@ -40,7 +40,7 @@ pub(crate) struct Context {
     client: Option<Client>,
     announce: Announce,
     show_events: Arc<AtomicBool>,
-    /// Whether [`Context::first_connection`] has returned the event for this session.
+    /// Whether [`Context::first_connection`] has already returned this session's connection event.
     is_greeted: bool,
     /// The lines that the user has entered. They may contain invalid UTF-8.
     history: Vec<Vec<u8>>,

@@ -1,7 +1,7 @@
 //! Errors of shell commands.
 //!
-//! The first line of each message starts like zkCli's message, because scripts search for it. A hint suggests what to
-//! do next.
+//! The first line of each message starts with zkCli's wording, because scripts search for that text. A hint suggests
+//! what to do next.
 
 use std::io;
 
@@ -121,13 +121,13 @@ impl Target {
     }
 }
 
-/// Adds the target of a request to the error that the request returned.
+/// Attaches a request's target to its error.
 pub(crate) trait On<T> {
-    /// Adds `path`, the path of the node that could not be read, to the error.
+    /// Attaches the path of the node that could not be read to the error.
     fn reading(self, path: impl Into<String>) -> Result<T, ShellError>;
-    /// Adds `path`, the path of the node that could not be changed, to the error.
+    /// Attaches the path of the node that could not be changed to the error.
     fn writing(self, path: impl Into<String>) -> Result<T, ShellError>;
-    /// Adds `path`, the path of the node that could not be created, to the error.
+    /// Attaches the path of the node that could not be created to the error.
     fn creating(self, path: impl Into<String>) -> Result<T, ShellError>;
 }
 

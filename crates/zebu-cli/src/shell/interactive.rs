@@ -75,8 +75,7 @@ fn read_commands(
         if is_worth_saving(&line) {
             editor.add_history_entry(&line).map_err(input_error)?;
             if let Some(history) = history {
-                // Ignore errors: if the history file cannot be written, this line is merely missing from the history of
-                // later shells.
+                // Ignore errors: if the history file cannot be written, later shells will simply not see this line.
                 let _ = editor.append_history(history);
             }
         }

@@ -9,8 +9,8 @@ use zebu_proto::properties;
 use zebu_server::config::{ConfigError, Place, SystemProperties, tls_of_client};
 use zebu_tls::TlsSettings;
 
-/// Environment variables that contain JVM options, in ascending priority. zkCli.sh passes `CLIENT_JVMFLAGS` and
-/// `JVMFLAGS` to the JVM. The JVM reads the other variables itself.
+/// Environment variables that hold JVM options, lowest priority first. zkCli.sh passes `CLIENT_JVMFLAGS` and `JVMFLAGS`
+/// to the JVM, which reads the other variables itself.
 const VARIABLES: [&str; 5] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -27,13 +27,12 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(crate) struct JavaProperties(BTreeMap<String, (String, Place)>);
 
 impl JavaProperties {
-    /// Adds the system properties that are set by JVM options in this process's environment variables.
+    /// Adds system properties from the JVM options in this process's environment.
     pub(crate) fn add_environment(&mut self) {
         self.add_variables(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
     }
 
-    /// Adds the system properties that are set by JVM options in environment variables. `variable` returns the value of
-    /// the variable with the given name.
+    /// Adds system properties from the JVM options in environment variables. `variable` looks up a variable by name.
     fn add_variables(&mut self, variable: impl Fn(&str) -> Option<String>) {
         for name in VARIABLES {
             let options = variable(name).unwrap_or_default();

@@ -125,7 +125,7 @@ impl Shell {
             Err(error) => {
                 report(&error, format);
                 let is_refused = matches!(&error, ShellError::Protection(error) if error.is_refused_login());
-                // zkCli has no exit code of its own for invalid arguments.
+                // zkCli has no dedicated exit code for invalid arguments.
                 ExitCode::from(match is_ready || is_refused || format == Format::ZkCli {
                     true => zk_cli::exit_code(&error, format),
                     false => exit_codes::INVALID_ARGUMENTS.0,
@@ -151,8 +151,8 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Reads all keys, certificates and passwords. As in zkCli, the commands run without a login if only the settings of
-    /// a Java client ask for one, and it fails: they may be those of a server, whose files other users cannot read.
+    /// Reads all keys, certificates and passwords. If a login fails and was requested only by Java client settings, the
+    /// commands run without it, as in zkCli. Those settings may belong to a server whose files other users cannot read.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

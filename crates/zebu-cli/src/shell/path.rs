@@ -9,7 +9,7 @@ use zebu_proto::path;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct NodePath(String);
 
-/// The reason why a string is not a valid path. The messages are those of Java ZooKeeper, because scripts search for them.
+/// Why a string is not a valid path. The messages match Java ZooKeeper's, because scripts search for them.
 ///
 /// Source: `org.apache.zookeeper.common.PathUtils.validatePath`.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

@@ -90,7 +90,7 @@ pub(crate) enum ProtectionError {
     /// The password of a user is missing.
     #[error("the password of {0} is missing: --password-file FILE, or the variable ZEBU_PASSWORD")]
     NoPassword(String),
-    /// The file with the password of a user cannot be read.
+    /// A user's password file cannot be read.
     #[error("cannot read the password: {}: {source}", path.display())]
     Password { path: PathBuf, source: std::io::Error },
 }
@@ -151,7 +151,7 @@ impl ProtectionOptions {
         })
     }
 
-    /// Returns whether an option names a user to authenticate as, or the file with this user.
+    /// Returns whether the options specify a user to authenticate as, either directly or through a JAAS file.
     pub(super) const fn names_a_user(&self) -> bool {
         self.user.is_some() || self.jaas.is_some()
     }
@@ -225,7 +225,7 @@ impl ProtectionOptions {
         let section = section
             .or_else(|| java.get("zookeeper.sasl.clientconfig"))
             .unwrap_or(SECTION);
-        // The JAAS file from a Java property may be meant for a server, so it may lack a section for clients.
+        // A JAAS file named by a Java property may be meant for a server, so it may have no client section.
         if self.jaas.is_none() && file.section(section).is_none() {
             return Ok(None);
         }

@@ -23,7 +23,7 @@ const STATS: &str = "zookeeper_stats";
 const NODES: &str = "count";
 const BYTES: &str = "bytes";
 
-/// The numbers in a limits node or a usage node, by name. A missing number counts as −1.
+/// The values in a quota's limits node or usage node, keyed by name. A missing value is treated as −1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Numbers(BTreeMap<String, i64>);
 
@@ -40,9 +40,8 @@ impl Numbers {
         Self(pairs.collect())
     }
 
-    /// Formats the numbers as the data of a quota node. The number of nodes and the number of bytes come first,
-    /// followed by an extra `=` and all numbers that newer versions have added. Old servers ignore everything after the
-    /// extra `=`.
+    /// Formats the values as quota node data: the node count and byte count, then an extra `=`, then the values added
+    /// in newer versions. Old servers ignore everything after the extra `=`.
     pub(crate) fn to_text(&self) -> String {
         let mut text = format!("{NODES}={},{BYTES}={}", self.number(NODES), self.number(BYTES));
         let others: Vec<_> = self
@@ -187,7 +186,8 @@ impl<'a> Quota<'a> {
         }
     }
 
-    /// Rejects a quota above an existing one. With nested quotas, servers count usage only for the lower quota.
+    /// Rejects a quota if a descendant already has one. When quotas are nested, servers track usage only for the inner
+    /// quota.
     fn check_below(&self) -> Result<(), ShellError> {
         let mut found = None;
         let walked = subtree::walk(self.client, &self.place, false, &mut |path| {

@@ -327,8 +327,8 @@ impl Nodes<'_> {
             ttl_ms,
         } = create;
         let full = self.chroot.full(path);
-        // If a sequential node is created with the path `/` in a chroot, its name consists only of the number. Keep the
-        // slash before the number.
+        // A sequential node created at `/` in a chroot is named by its sequence number alone. Keep the slash before
+        // that number.
         let full = if path.as_str() == "/" && !self.chroot.is_root() && mode.is_sequential() {
             format!("{full}/")
         } else {

@@ -25,7 +25,7 @@ pub(crate) struct Sink<'a> {
     format: Format,
     zone: TimeZone,
     out: &'a mut dyn Write,
-    /// Paths of a recursive listing. They arrive one by one, and form one JSON document at the end of the command.
+    /// Paths from a recursive listing, collected as they arrive and printed as one JSON document when the command ends.
     paths: Option<Vec<Value>>,
     warnings: Vec<Value>,
 }

@@ -8,8 +8,7 @@ use zebu_proto::client::Request;
 use super::client::{Client, ClientError, Ticket, child_path};
 use super::error::{On as _, ShellError, Target};
 
-/// Number of nodes whose getChildren request is sent in advance. Otherwise, the walk would wait for a full round trip
-/// at each node.
+/// How many getChildren requests to send ahead. Without this, the walk would wait a full round trip at each node.
 const AHEAD: usize = 64;
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
 const TXN_BYTES_MAX: usize = 512 * 1024;
@@ -62,7 +61,7 @@ pub(crate) fn walk(
     visit: &mut dyn FnMut(&str) -> Result<Visit, ShellError>,
 ) -> Result<Denied, ShellError> {
     let mut denied = Denied::default();
-    // Nodes whose children have not been visited yet, by level. A recursive function could overflow the stack on a deep
+    // Nodes whose children have not been visited yet, grouped by depth. Recursion could overflow the stack on a deep
     // tree.
     let mut levels: Vec<VecDeque<Unvisited>> = Vec::new();
     let mut children = client.children(root, watch).reading(root)?.0;
@@ -140,8 +139,8 @@ fn answer(client: &Client, path: &str, ticket: Option<Ticket>, watch: bool) -> R
 /// nodes.
 ///
 /// # Errors
-/// If some nodes cannot be read; nothing is deleted in this case. Later errors contain the number of nodes deleted so
-/// far.
+/// If some nodes cannot be read, in which case nothing is deleted. An error during deletion reports how many nodes were
+/// already deleted.
 pub(crate) fn delete(
     client: &Client,
     root: &str,

@@ -22,7 +22,7 @@ pub(crate) struct Word {
 }
 
 impl Word {
-    /// Creates a word from a command-line argument. The operating system's shell has already removed its quotes.
+    /// Creates a word from a command-line argument, which the system shell has already unquoted.
     pub(crate) fn plain(bytes: Vec<u8>) -> Self {
         Self::new(bytes, false)
     }

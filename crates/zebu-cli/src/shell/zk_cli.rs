@@ -86,9 +86,8 @@ fn milliseconds(text: &str) -> Result<u32, UsageError> {
     })
 }
 
-/// Prints events between the results, including connection changes. The only exception is the first connection of a
-/// session. The thread that runs the commands prints this event ([`Context::first_connection`]), so it always precedes
-/// the first result.
+/// Prints events, including connection changes, between command results. The exception is a session's first connection
+/// event: the command thread prints it ([`Context::first_connection`]), so that it always precedes the first result.
 pub(super) fn announce() -> Announce {
     let is_lost = AtomicBool::new(false);
     Arc::new(move |event, chroot| {

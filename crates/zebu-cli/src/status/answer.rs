@@ -10,7 +10,7 @@ use zebu_proto::quorum::QuorumConfig;
 const DIGESTS_MAX: usize = 1024;
 /// Maximum number of settings to keep from the response to `conf`. Servers report about 20.
 const SETTINGS_MAX: usize = 100;
-/// Maximum number of characters to print of a string from a server. Longer strings are shortened.
+/// Strings from a server are truncated to this many characters when printed.
 const SHOWN_CHARS: usize = 60;
 
 /// The role of a server.
@@ -146,12 +146,12 @@ fn product(version: &str) -> String {
 /// The fields of the response to `mntr`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Monitored {
-    /// Number of synchronized followers with a vote. Only leaders report this.
+    /// Number of synchronized voting followers. Only leaders report this.
     pub(crate) synced_voters: Option<u64>,
     /// Number of synchronized observers that are connected directly to the leader.
     pub(crate) synced_observers: Option<u64>,
-    /// Number of digest mismatches since the server started. Each is a transaction after which the digest of the
-    /// server's tree differed from the leader's.
+    /// Number of digest mismatches since the server started. A mismatch means that the server's tree digest differed
+    /// from the leader's after a transaction.
     pub(crate) digest_mismatches: Option<u64>,
     /// Approximate size of the server's tree, in bytes.
     pub(crate) data_bytes: Option<u64>,
@@ -236,7 +236,7 @@ pub(crate) fn conf(text: &str) -> Result<Configured, Refusal> {
     })
 }
 
-/// Digests of the tree after recent transactions. The key is the zxid of the transaction.
+/// Tree digests after recent transactions, keyed by zxid.
 pub(crate) type Digests = BTreeMap<u64, i64>;
 
 /// Parses the response to `hash`.

@@ -14,7 +14,7 @@ use crate::shell::client::{Channel, Client, ClientConfig, Protection, Server, le
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the server list in [`CONFIG`], in bytes.
 const NODE_BYTES_MAX: usize = 1 << 20;
-/// Delay between two queries to a server that has not caught up yet.
+/// Delay between queries to a server that has not caught up yet.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Path of the node that contains the server list.
 const CONFIG: &str = "/zookeeper/config";
@@ -72,8 +72,7 @@ impl Ask {
         }
     }
 
-    /// Repeats the query to each server that has not applied `zxid` yet. Stops when the server has applied it or the
-    /// time `within` has elapsed.
+    /// Polls each server that has not applied `zxid` yet, until it catches up or the timeout `within` expires.
     pub(crate) fn wait_for_zxid(&self, zxid: answer::Zxid, seen: &mut [Seen]) {
         let deadline = Instant::now() + self.within;
         thread::scope(|scope| {
@@ -101,7 +100,7 @@ impl Ask {
         });
     }
 
-    /// Reads the server list from its node, as a client.
+    /// Connects as a client and reads the server list from the configuration node.
     ///
     /// # Errors
     /// If no session can be opened or the node cannot be read. The string contains the reason.
@@ -148,8 +147,8 @@ impl Ask {
                 Ok(bytes) => answer.extend_from_slice(&chunk[..bytes]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(too_late()),
-                // Accept the response despite the reset, which occurs if a Java server closes the connection before it
-                // has read all bytes.
+                // Accept the response despite the connection reset. Java servers cause one when they close the
+                // connection without reading all input.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !answer.is_empty() => {
                     return Ok(answer);
                 }

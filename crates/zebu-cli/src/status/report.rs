@@ -193,24 +193,24 @@ impl Report {
         verdict::member_of(&self.list, &self.seen, index)
     }
 
-    /// Returns how many followers with a vote and how many observers are synchronized, as reported by the leader.
-    /// Returns `None` for other servers.
+    /// Returns the numbers of synchronized voting followers and observers, as reported by the leader. Returns `None`
+    /// for other servers.
     fn synced(&self, one: &Seen) -> Option<(u64, u64)> {
         let monitored = one.monitored.as_ref().ok()?;
         let leads = one.served.as_ref().is_ok_and(|served| served.mode == Mode::Leader);
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server lacks of those that the leader had when it was first queried. Returns
-    /// `None` if there is no leader, or if the server has no transaction of the leader's epoch yet.
+    /// Returns how many transactions a server lags behind the leader's zxid from the first query. Returns `None` if
+    /// there is no leader, or if the server has no transaction from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();
         is_comparable.then(|| target.0.saturating_sub(zxid.0))
     }
 
-    /// Returns the last transaction for which both this server and the leader have a tree digest, and whether these
-    /// digests are equal.
+    /// Returns the latest transaction for which both this server and the leader have a tree digest, and whether the
+    /// digests match.
     fn compared(&self, one: &Seen) -> Option<(Zxid, bool)> {
         let (leader, _) = verdict::leader(&self.seen)?;
         verdict::compared(leader, one)

@@ -156,8 +156,8 @@ fn late_server_and_different_trees_and_lists_are_problems() {
     let mut seen = three();
     seen[2].digests = Ok(Digests::from([(EPOCH, 7), (EPOCH + 128, 9), (EPOCH + 256, 1)]));
     check(&seen, &["the trees of zk2:2181 and zk3:2181 differ after 0x200000080"]);
-    // If a server has digests only for older transactions, the check compares the digests for the last transaction for
-    // which both servers have one.
+    // If a server has only older digests, the comparison uses the latest transaction that both servers have a digest
+    // for.
     seen[2].digests = Ok(Digests::from([(EPOCH, 7)]));
     check(&seen, &[]);
 

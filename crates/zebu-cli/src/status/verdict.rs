@@ -18,12 +18,13 @@ pub(crate) struct Verdict {
     pub(crate) notes: Vec<String>,
     /// Whether some servers in the server list were not queried.
     pub(crate) is_partial: bool,
-    /// Whether the user has selected the servers to check. Unqueried servers are then only a note, not a problem.
+    /// Whether the user chose which servers to check. If so, unqueried servers are reported as a note rather than a
+    /// problem.
     has_selection: bool,
 }
 
-/// Finds the entry of a queried server in the server list. Matches the server id that the server reports, its client
-/// address, or its host. The host counts only if no other member and no other queried server has the same one.
+/// Finds a queried server's entry in the server list, matching by reported server id, client address or host. The host
+/// is used only if no other member or queried server shares it.
 pub(crate) fn member_of(list: &QuorumConfig, seen: &[Seen], index: usize) -> Option<Sid> {
     let one = &seen[index];
     if let Ok(configured) = &one.configured {
@@ -71,9 +72,9 @@ pub(crate) struct Known {
     pub(crate) port: u16,
 }
 
-/// Returns the addresses at which to query members. The server list contains no ports that accept only TLS, and may
-/// lack other client ports too. If the list has no suitable port for a member, uses the port of the member `known`,
-/// because the servers of an ensemble usually use the same port on every host.
+/// Returns the addresses at which to query members. The server list omits TLS-only ports, and may lack other client
+/// ports too. A member with no suitable port is assumed to use the same port as `known`, because an ensemble usually
+/// uses one port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,
@@ -83,7 +84,7 @@ pub(crate) fn likely_clients(
     let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
     let guess = |sid: Sid| {
         let (host_here, known) = (host(sid)?, known?);
-        // If both members run on the same host, the port already belongs to the member `known`.
+        // If this member shares a host with `known`, the port is already taken by `known`.
         let is_taken = known.sid.and_then(host) == Some(host_here);
         (!is_taken).then(|| Server::new(host_here, known.port))
     };
@@ -147,8 +148,8 @@ impl Verdict {
         self.notes.push(text);
     }
 
-    /// Reports servers that were not queried. This is only a note if the user has selected the servers to check, or if
-    /// `is_excused` is set because the server list does not contain the client ports. Otherwise, it is a problem.
+    /// Reports servers that were not queried. This is normally a problem. It is only a note if the user chose which
+    /// servers to check, or if `is_excused` is set (the server list has no client ports).
     fn unasked(&mut self, text: String, is_excused: bool) {
         self.is_partial = true;
         match is_excused || self.has_selection {
@@ -157,7 +158,7 @@ impl Verdict {
         }
     }
 
-    /// Checks servers that reported no server list. Only a single standalone server may lack one.
+    /// Checks servers that reported no server list. This is acceptable only for a lone standalone server.
     fn without_list(&mut self, seen: &[Seen]) {
         for one in seen {
             match &one.served {
@@ -342,8 +343,8 @@ impl Verdict {
         }
         self.notes.dedup();
         let voters = list.participants().count() as u64;
-        // Assume that the leader is a voter, and expect one follower fewer than there are voters. If the leader is not
-        // a voter, this check does not notice when one follower is missing.
+        // Assume that the leader is a voter, so expect `voters - 1` followers. If the leader is not a voter, a single
+        // missing follower goes unnoticed.
         let expected = voters.saturating_sub(1);
         match leader.monitored.as_ref().map(|monitored| monitored.synced_voters) {
             Ok(Some(synced)) if synced < expected => self.problem(format!(
@@ -427,8 +428,8 @@ fn follows(one: &Seen) -> bool {
     served.is_ok_and(|served| matches!(served.mode, Mode::Follower | Mode::Observer))
 }
 
-/// Returns whether the server's id is unknown. If it is, the server could be any member, unless its address is in the
-/// server list.
+/// Returns whether the server's id is unknown. Such a server could be any member, unless its address is in the server
+/// list.
 const fn is_nameless(one: &Seen) -> bool {
     one.configured.is_err()
 }

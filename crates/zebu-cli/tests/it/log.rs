@@ -1,4 +1,5 @@
-//! Tests that the server keeps running if its log cannot be written, and where `zkServer.sh` puts the audit log.
+//! Tests that the server keeps running if its log cannot be written, and that `zkServer.sh` puts the audit log in the
+//! right place.
 
 use std::fs;
 use std::io::{ErrorKind, Write};

@@ -27,8 +27,8 @@ struct Operator {
     jaas: &'static str,
 }
 
-/// Returns a loopback address that no other test uses. Ports on 127.0.0.1 can be taken by outgoing connections between
-/// the choice of a port and the start of the server.
+/// Returns a loopback address that no other test uses. On 127.0.0.1, an outgoing connection could grab a chosen port
+/// before the server binds it.
 fn own_address() -> Ipv4Addr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let [_, _, high, low] = std::process::id().to_be_bytes();
@@ -122,7 +122,7 @@ impl Operator {
             write_store(&dir.path().join(path), password, host, &authority);
         }
         fs::write(dir.path().join("ca.pem"), authority.pem()).unwrap();
-        // Bind all ports at the same time, so that they differ. Release them before the servers start.
+        // Bind all ports at once so that they are distinct, then release them before the servers start.
         let held: Vec<_> = (0..12).map(|_| TcpListener::bind((host, 0)).unwrap()).collect();
         let free: Vec<_> = held
             .iter()
@@ -214,7 +214,7 @@ impl Ensemble {
         }
     }
 
-    /// Returns the options with which a client presents the certificate in the key store `store`.
+    /// Returns the options that make a client present the certificate from the key store `store`.
     fn certificate(&self, store: &str, password: &str) -> [String; 4] {
         let file = self.dir.path().join("password");
         fs::write(&file, password).unwrap();

@@ -1,4 +1,4 @@
-//! Tests the scripts in `bin` that operators and monitoring call.
+//! Tests the scripts in `bin` that are run by operators and monitoring tools.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -21,7 +21,7 @@ fn text(bytes: &[u8]) -> &str {
     str::from_utf8(bytes).unwrap()
 }
 
-/// The program prints its arguments, so the test needs no IPv6.
+/// The stand-in program only prints its arguments, so the test does not need IPv6.
 #[test]
 fn status_asks_at_an_ipv6_address_with_and_without_brackets() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Tests signals during the start of the server and afterwards.
+//! Tests signal handling during and after server startup.
 
 use std::fs;
 use std::process::{Command, Stdio};

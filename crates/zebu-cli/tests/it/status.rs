@@ -28,10 +28,9 @@ impl Drop for Ensemble {
 }
 
 impl Ensemble {
-    /// Starts the servers. `client` receives a server's client address, and returns the last part of the server's line
-    /// in the server list.
+    /// Starts the servers. `client` maps a server's client address to the last part of its line in the server list.
     fn start(client: impl Fn(SocketAddr) -> String, more: &str) -> Self {
-        // Hold all ports at the same time, so that they differ. Release them before the servers start.
+        // Bind all ports at once so that they are distinct, then release them before the servers start.
         let held: Vec<TcpListener> = (0..9)
             .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
             .collect();

@@ -52,7 +52,7 @@ impl Authority {
         path
     }
 
-    /// Returns the command for a server with a certificate for `name` and a port for TLS.
+    /// Returns the command to start a server with a TLS port and a certificate for `name`.
     fn server(&self, name: &str) -> Command {
         let mut command = serve();
         for define in [

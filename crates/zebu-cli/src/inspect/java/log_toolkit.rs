@@ -1,9 +1,8 @@
-//! `zkTxnLogToolkit.sh`: prints a log file, or writes a copy of it that has corrected checksums or ends at a given
-//! transaction.
+//! `zkTxnLogToolkit.sh`: prints a log file, or copies it with corrected checksums or truncated at a given transaction.
 //!
-//! There are two differences from Java ZooKeeper. If the user aborts or `--chop` fails, no copy remains, and a
-//! failed `--chop` returns exit code 2. Java ZooKeeper leaves an incomplete copy and returns exit code 0, so a script
-//! could replace the log with the incomplete copy.
+//! This differs from Java ZooKeeper in two ways: no copy is left if the user aborts or `--chop` fails, and a failed
+//! `--chop` exits with code 2. Java ZooKeeper leaves an incomplete copy and exits with 0, so a script could end up
+//! replacing the log with that copy.
 //!
 //! Source: `org.apache.zookeeper.server.persistence.TxnLogToolkit`, `org.apache.zookeeper.server.util.LogChopper`.
 
@@ -56,7 +55,7 @@ enum Answer {
 }
 
 impl LogToolkit {
-    /// Runs the tool. `input` has the answers to its questions.
+    /// Runs the tool, reading answers to its prompts from `input`.
     pub(super) fn run(&self, input: &mut dyn BufRead, out: &mut dyn Write) -> Result<u8, InspectError> {
         let done = match self.zxid.filter(|_| self.chop) {
             Some(last) => self.chop(last, &mut Unfailing(out)),
@@ -110,8 +109,8 @@ impl LogToolkit {
                 Ok(0)
             }
             Err(InspectError::Records(error)) if !matches!(error, RecordsError::Io { .. }) => {
-                // The rest of the log cannot be read. Keep the copy of the first part, as Java ZooKeeper does, because
-                // it is still useful.
+                // The rest of the log is unreadable. Like Java ZooKeeper, keep what was copied so far, because it is
+                // still useful.
                 copy.finish()?;
                 Err(InspectError::EarlyEnd { copy: fixed, error })
             }
@@ -119,7 +118,8 @@ impl LogToolkit {
         }
     }
 
-    /// Copies all records. Returns their number and the number of new checksums, or `None` if the user aborts.
+    /// Copies all records. Returns how many records were copied and how many checksums were replaced, or `None` if the
+    /// user aborts.
     fn copy_all(
         &self,
         records: &mut Records,
@@ -198,7 +198,7 @@ impl LogToolkit {
     }
 }
 
-/// Ignores errors of the output, so that a copy is written even if nobody reads the text, as in `zkTxnLogToolkit.sh -r -y
+/// Ignores output errors, so that the copy is still written if the pipe closes early, as in `zkTxnLogToolkit.sh -r -y
 /// log.1 | head`.
 struct Unfailing<'a>(&'a mut dyn Write);
 
@@ -245,7 +245,7 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> InspectError {
     move |source| InspectError::File { path, source }
 }
 
-/// Asks whether to replace a checksum, until there is an answer.
+/// Asks whether to replace a checksum, repeating the prompt until the user answers.
 fn ask(input: &mut dyn BufRead, out: &mut dyn Write) -> Result<Answer, InspectError> {
     loop {
         write!(out, "Would you like to fix it (Yes/No/Abort) ? ")?;
@@ -260,7 +260,7 @@ fn ask(input: &mut dyn BufRead, out: &mut dyn Write) -> Result<Answer, InspectEr
     }
 }
 
-/// Reads one word, and returns its first letter as a capital. Returns `None` at the end of the input.
+/// Reads one word and returns its first letter in uppercase. Returns `None` at the end of the input.
 fn first_letter(input: &mut dyn BufRead) -> io::Result<Option<u8>> {
     let mut first = None;
     for byte in input.bytes() {
@@ -274,7 +274,7 @@ fn first_letter(input: &mut dyn BufRead) -> io::Result<Option<u8>> {
     Ok(first)
 }
 
-/// Returns a line about missing transactions between two consecutive ones, if there are any.
+/// Returns a line reporting the gap between two adjacent transactions in the log, if there is one.
 fn gap(previous: Zxid, next: Zxid) -> Option<String> {
     let kind = match previous.0.checked_add(1) == Some(next.0) {
         true => return None,
@@ -323,10 +323,10 @@ mod tests {
         (code, String::from_utf8(out).unwrap())
     }
 
-    /// Length of a record in the log of `damaged`: a prefix, a transaction header, an error code, and the end mark.
+    /// Length of a record in the log built by `damaged`: prefix, transaction header, error code and end marker.
     const RECORD_BYTES: usize = 12 + 32 + 4 + 1;
 
-    /// A log with four transactions, of which the second and the third have a wrong checksum.
+    /// A log with four transactions; the second and third have bad checksums.
     fn damaged() -> (tempfile::TempDir, PathBuf) {
         let (dir, log) = log_with((1..=4).map(|err| Txn::Error { err }));
         let mut bytes = fs::read(&log).unwrap();

@@ -1,4 +1,4 @@
-//! The offline tools of Java ZooKeeper, for the scripts in `bin`: their options, output and exit codes.
+//! Java ZooKeeper's offline tools, reimplemented for the scripts in `bin` with the same options, output and exit codes.
 
 mod log_toolkit;
 mod new_file;
@@ -16,7 +16,7 @@ use log_toolkit::LogToolkit;
 use snapshot_comparer::SnapshotComparer;
 use snapshot_summary::SnapshotSummary;
 
-/// Exit code of Java ZooKeeper for invalid arguments, and for files that are not of the kind that a tool reads.
+/// Java ZooKeeper's exit code for invalid arguments or the wrong type of file.
 const INVALID_INVOCATION: u8 = 2;
 
 /// The tools, under the names of their classes.
@@ -31,11 +31,11 @@ enum Tool {
     Summary(SnapshotSummary),
 }
 
-/// Runs a tool, and returns its exit code. `words` are the name of its class and its arguments, and `input` answers its
-/// questions.
+/// Runs a tool and returns its exit code. `words` holds the tool's Java class name and arguments. Answers to prompts
+/// are read from `input`.
 ///
 /// # Errors
-/// If the tool fails for a reason that it does not print itself.
+/// If the tool fails without printing the reason itself.
 pub(super) fn run(words: &[OsString], input: &mut dyn BufRead, out: &mut dyn Write) -> Result<u8, InspectError> {
     if let [name, words @ ..] = words
         && name == "SnapshotFormatter"

@@ -19,8 +19,8 @@ pub(super) struct NewFile {
 }
 
 impl NewFile {
-    /// Creates a file in the same folder as `original`. Its final name will be the name of `original`, followed by
-    /// `ending`.
+    /// Creates a file in the same directory as `original`. Its final name will be the original name with `ending`
+    /// appended.
     ///
     /// # Errors
     /// If the file cannot be created.
@@ -62,7 +62,7 @@ impl Drop for NewFile {
     }
 }
 
-/// Makes the name of a file durable, if the file system supports this. If not, the file is complete nevertheless.
+/// Makes a file's directory entry durable, if the file system supports it. The file is complete either way.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk.sync_dir(directory.unwrap_or(Path::new(".")))

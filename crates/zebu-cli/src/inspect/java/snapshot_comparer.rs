@@ -36,7 +36,7 @@ pub(super) struct SnapshotComparer {
     interactive: bool,
 }
 
-/// The nodes of a snapshot by depth. The nodes of a depth are in the order of Java's strings.
+/// A snapshot's nodes, grouped by depth. Within each depth, nodes are sorted in Java string order.
 struct Levels(Vec<Vec<Subtree>>);
 
 impl Levels {
@@ -93,7 +93,7 @@ fn order(a: &str, b: &str) -> Ordering {
 }
 
 impl SnapshotComparer {
-    /// Runs the tool. `input` has the answers to its questions.
+    /// Runs the tool, reading answers to its prompts from `input`.
     pub(super) fn run(&self, input: &mut dyn BufRead, out: &mut dyn Write) -> Result<(), InspectError> {
         writeln!(out, "Successfully parsed options!")?;
         let left = Levels::read(&self.left, out)?;
@@ -120,7 +120,8 @@ impl SnapshotComparer {
         )
     }
 
-    /// Compares what the user asks for. Java ZooKeeper ends with a stack trace at the end of the input.
+    /// Runs the comparisons that the user requests interactively. Java ZooKeeper exits with a stack trace when the
+    /// input ends.
     fn answer(
         &self,
         left: &Levels,
@@ -280,7 +281,7 @@ mod tests {
         ("/solr/c", b"1"),
     ];
 
-    /// Compares `LEFT` with `RIGHT`. Returns the lines after the totals of the trees.
+    /// Compares `LEFT` with `RIGHT`. Returns the output lines that follow the tree totals.
     fn compared(option: Option<&str>, input: &str) -> String {
         let ((_left_dir, left), (_right_dir, right)) = (snapshot_with(LEFT), snapshot_with(RIGHT));
         let text = |path: &Path| path.to_str().unwrap().to_owned();
@@ -299,7 +300,7 @@ mod tests {
         end.to_owned()
     }
 
-    /// The lines were recorded from ZooKeeper 3.9.5.
+    /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
     fn differences_have_the_lines_of_java_zookeeper() {
         let expected = "\
@@ -336,7 +337,7 @@ All layers compared.
         );
     }
 
-    /// The lines were recorded from ZooKeeper 3.9.5.
+    /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
     fn interactive_mode_answers_with_the_lines_of_java_zookeeper() {
         let text = compared(Some("-i"), "\n/solr\n9\nx\n/nosuch\n3\n\n");

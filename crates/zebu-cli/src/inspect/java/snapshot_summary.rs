@@ -55,7 +55,7 @@ mod tests {
     use crate::inspect::java::run;
     use crate::inspect::testing::snapshot_with;
 
-    /// The lines were recorded from ZooKeeper 3.9.5.
+    /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
     fn nodes_with_children_have_the_lines_of_java_zookeeper() {
         let (_dir, path) = snapshot_with(&[

@@ -13,8 +13,8 @@ use super::servers::Server;
 /// Maximum number of encrypted bytes per read from the socket. A TLS record has at most 16 KiB of data.
 const WIRE_BYTES: usize = 32 << 10;
 
-/// A connection to a server. The owner of this value reads from the connection. [`Channel::sender`] returns a handle
-/// with which another thread can write.
+/// A connection to a server. The owner reads from it; another thread can write through the handle returned by
+/// [`Channel::sender`].
 pub(crate) struct Channel {
     sender: Sender,
     /// Buffer for encrypted bytes. Empty for plain text.
@@ -27,9 +27,8 @@ pub(crate) struct Channel {
 /// Writes to a connection. Only one thread may write at a time.
 pub(crate) struct Sender {
     socket: TcpStream,
-    /// Encryption; `None` for plain text. Never locked while a thread reads from or writes to the socket. Otherwise, a
-    /// blocked write would also block the reading thread, and the server may accept more data only after its replies
-    /// have been read.
+    /// TLS state; `None` for plain text. The lock is never held during socket I/O. Otherwise, a blocked write would
+    /// stall the reading thread, and the server may not accept more data until its replies are read.
     records: Option<Arc<Mutex<Records>>>,
 }
 
@@ -44,7 +43,7 @@ impl Channel {
         let addresses = server.addresses()?;
         let mut last = too_late();
         for (tried, address) in addresses.iter().enumerate() {
-            // Keep some time for the remaining addresses, because this one may not answer at all.
+            // Leave time for the remaining addresses, in case this one never answers.
             let share = left(deadline)? / u32::try_from(addresses.len() - tried).unwrap_or(u32::MAX);
             match TcpStream::connect_timeout(address, share.max(Duration::from_millis(1))) {
                 Ok(socket) => {
@@ -224,7 +223,7 @@ pub(crate) fn too_late() -> io::Error {
     io::Error::new(ErrorKind::TimedOut, "no answer in time")
 }
 
-/// Returns a timeout error for the error code that a socket uses for an expired time limit. Returns other errors
+/// Converts `WouldBlock`, which is how a socket reports an expired timeout, into a timeout error. Returns other errors
 /// unchanged.
 fn expired(error: io::Error) -> io::Error {
     match error.kind() {

@@ -34,7 +34,7 @@ pub(crate) enum ClientError {
     /// The session has expired on the server. Its ephemeral nodes and watches no longer exist.
     #[error("the session has expired")]
     SessionExpired,
-    /// The server refused credentials that the client had sent again on a new connection.
+    /// The server refused the credentials that the client resent after reconnecting.
     #[error("the server refused the credentials")]
     AuthFailed,
     /// The client could not authenticate: it has no Kerberos ticket for the server, or the server did not prove its own

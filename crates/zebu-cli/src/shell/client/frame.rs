@@ -7,8 +7,8 @@ use super::error::Loss;
 /// Maximum number of bytes per read from the socket.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Collects received bytes until a frame is complete. Buffers at most one chunk and one frame of maximum size.
-/// Allocates memory only for bytes that have arrived, never for a length that a frame merely announces.
+/// Collects received bytes until a frame is complete. Buffers at most one chunk plus one maximum-size frame. Allocates
+/// memory only for bytes actually received, never based on a frame's length field alone.
 pub(crate) struct FrameReader {
     buffer: Vec<u8>,
     /// Number of bytes at the start of `buffer` that have already been returned.

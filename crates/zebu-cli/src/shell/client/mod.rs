@@ -33,9 +33,8 @@ pub(crate) use watches::Removed;
 
 use session::{Reply, Session};
 
-/// Minimum time limit for a request. If the session timeout is longer, it is used instead. A timed-out request does not
-/// close the connection: the server handles pings and requests in order, so the replies to pings show whether the
-/// server is slow or dead.
+/// Minimum request timeout; the session timeout is used instead if it is longer. A timed-out request does not close the
+/// connection. The server handles pings and requests in order, so ping replies already show whether it is slow or dead.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for the reply to closeSession. Without a reply, the session expires after its timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,8 +52,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Starts to connect and returns immediately. The session's thread calls `on_event` for each event, and continues
-    /// when the call returns.
+    /// Starts connecting and returns immediately. The session's thread calls `on_event` for each event, and blocks
+    /// until it returns.
     ///
     /// # Errors
     /// If the thread cannot be started.
@@ -142,8 +141,8 @@ impl Client {
         }
     }
 
-    /// Creates a node and returns its path, which includes the number of a sequential node. `ttl_ms` is used only by
-    /// create modes with a time to live.
+    /// Creates a node and returns its path, including the sequence number if the node is sequential. `ttl_ms` is used
+    /// only by TTL create modes.
     ///
     /// # Errors
     /// If the server refuses, or there is no connection.
@@ -331,7 +330,7 @@ impl Client {
 
     /// Removes watches from the server and from this client. Returns whether there were any.
     ///
-    /// With `local`, a missing connection is not an error. The watches are then removed from this client only.
+    /// If `local` is set, being disconnected is not an error: the watches are then removed from this client only.
     ///
     /// # Errors
     /// If the server refuses, or there is no connection.
@@ -350,8 +349,8 @@ impl Client {
         }
     }
 
-    /// Changes the members of the ensemble, either by `joining` and `leaving` or by the complete list `members`.
-    /// Returns the new configuration and the Stat of its node.
+    /// Changes the ensemble's membership, either incrementally (`joining` and `leaving`) or by giving the full list
+    /// (`members`). Returns the new configuration and the Stat of the configuration node.
     ///
     /// # Errors
     /// If the server refuses, or there is no connection.

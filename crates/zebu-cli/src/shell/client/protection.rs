@@ -33,8 +33,8 @@ pub(crate) struct ServerPrincipals {
     pub(crate) common: Option<String>,
     /// Service name; [`SERVICE`] by default.
     pub(crate) service: Option<String>,
-    /// Realm of the servers. The default is the realm that `krb5.conf` assigns to the server's host or, if there is
-    /// none, the user's realm.
+    /// Kerberos realm of the servers. Defaults to the realm that `krb5.conf` assigns to the server's host or, failing
+    /// that, the user's realm.
     pub(crate) realm: Option<String>,
 }
 

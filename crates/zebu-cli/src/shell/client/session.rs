@@ -37,10 +37,10 @@ const XID_SET_WATCHES: Xid = Xid(-8);
 /// Minimum and maximum delay between connection attempts. The delay doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// A connection that lasts at least this long counts as stable. After the loss of a stable connection, the delay
-/// between connection attempts starts again at its minimum.
+/// A connection that lasts at least this long counts as stable. Losing a stable connection resets the reconnect delay
+/// to its minimum.
 const STABLE: Duration = Duration::from_secs(1);
-/// Maximum and minimum interval between pings. The maximum is that of Java's client. The minimum prevents a busy loop
+/// Maximum and minimum interval between pings. The maximum matches the Java client's. The minimum prevents a busy loop
 /// if the server grants an extremely short session timeout.
 const PING_INTERVAL_MAX: Duration = Duration::from_secs(10);
 const PING_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -106,7 +106,7 @@ pub(crate) enum End {
 }
 
 impl End {
-    /// Returns the error with which requests fail after the session has ended.
+    /// Returns the error that requests fail with once the session has ended.
     pub(crate) const fn error(self) -> ClientError {
         match self {
             Self::Closed => ClientError::Closed,
@@ -163,15 +163,14 @@ struct State {
     last_zxid: Zxid,
     last_xid: Xid,
     pending: VecDeque<Pending>,
-    /// Auth packets in flight. `None` stands for a packet that the client sent again after a reconnect, with no caller
-    /// waiting for the reply.
+    /// Auth packets in flight. `None` marks a packet resent after a reconnect, which no caller is waiting on.
     pending_auth: VecDeque<Option<Answer>>,
     auths: Vec<(String, Vec<u8>)>,
     watches: Watches,
     /// Number of times that the client has tried all servers without success.
     failed_rounds: u64,
     last_loss: Loss,
-    /// The reason why authentication failed, unless the server refused the credentials.
+    /// Why authentication failed, if the cause was something other than the server refusing the credentials.
     login_error: Option<String>,
     /// The current connection. Shutting it down interrupts a blocked read or write.
     stream: Option<TcpStream>,
@@ -272,7 +271,8 @@ impl Session {
     /// Waits for a connection if necessary, and sends a request.
     ///
     /// # Errors
-    /// As for [`Session::wait_connected`], and if the request is too large. Nothing was sent in these cases.
+    /// The same errors as [`Session::wait_connected`], or if the request is too large. In either case, nothing was
+    /// sent.
     pub(super) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
         loop {
             self.wait_connected()?;
@@ -327,8 +327,8 @@ impl Session {
         }
     }
 
-    /// Makes the client forget watches that no longer exist on the server, and reports an event for each. Returns
-    /// whether there were any.
+    /// Forgets watches that no longer exist on the server, and reports an event for each. Returns whether there were
+    /// any.
     pub(super) fn forget_watches(&self, kind: WatcherType, path: &str) -> bool {
         let removed = self.state.lock().watches.remove(kind, path);
         for kind in &removed {
@@ -608,7 +608,7 @@ impl Session {
             }),
             Some(Some(answer)) => {
                 let body = Vec::new();
-                // Ignore errors: sending the reply fails if the caller no longer waits for it.
+                // Ignore errors: the send fails only if the caller has stopped waiting for the reply.
                 let _ = answer.try_send(Ok(Reply { code: header.err, body }));
                 Ok(())
             }
@@ -659,7 +659,7 @@ impl Session {
             code: header.err,
             body: body.to_vec(),
         };
-        // Ignore errors: sending the reply fails if the caller no longer waits for it.
+        // Ignore errors: the send fails only if the caller has stopped waiting for the reply.
         let _ = pending.answer.try_send(Ok(reply));
         if has_ended {
             (self.on_event)(Event::State(SessionState::Ended(End::Closed)));
@@ -687,7 +687,7 @@ impl Session {
         let phase = state.phase;
         drop(state);
         for answer in pending.into_iter().chain(pending_auth) {
-            // Ignore errors: reporting the loss fails if the caller no longer waits for the reply.
+            // Ignore errors: the send fails only if the caller has stopped waiting for the reply.
             let _ = answer.try_send(Err(error.clone()));
         }
         if phase == SessionState::Connecting {
@@ -768,7 +768,7 @@ fn check_size(bytes: usize, limit: usize) -> Result<(), ClientError> {
     Ok(())
 }
 
-/// Returns whether a read must be repeated, because it was interrupted by its timeout or by a signal.
+/// Returns whether a read was merely interrupted by a timeout or a signal, and must be retried.
 const fn is_pause(kind: ErrorKind) -> bool {
     matches!(
         kind,

@@ -97,7 +97,7 @@ impl Watches {
         removed
     }
 
-    /// Returns the requests that register all watches again. Returns no requests if there are no watches.
+    /// Returns the requests needed to re-register all watches. The list is empty if there are no watches.
     pub(crate) fn to_requests(&self, last_zxid: Zxid) -> Vec<SetWatches<'_>> {
         let mut requests: Vec<SetWatches<'_>> = Vec::new();
         let mut bytes = 0;
