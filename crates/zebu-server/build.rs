@@ -1,13 +1,12 @@
-//! Determines the build date that the four-letter words show: `SOURCE_DATE_EPOCH` if it is set, otherwise the date of
-//! the commit, otherwise the current time.
+//! Determines the build date shown by the four-letter words: `SOURCE_DATE_EPOCH` if set, otherwise the commit date,
+//! otherwise the current time.
 
 use std::env;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 fn main() {
-    // Do not run this script again after every commit, because this would recompile the crate each time. A change to
-    // the sources runs it anyway.
+    // Rerun this script when the sources change, but not after every commit, which would recompile the crate each time.
     println!("cargo::rerun-if-changed=src");
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
@@ -21,8 +20,8 @@ fn seconds_of(text: Option<String>) -> Option<u64> {
     text?.trim().parse().ok()
 }
 
-/// Returns the date of the current commit, or `None` without git or outside a checkout. A source archive that is
-/// unpacked inside another repository is not a checkout either: no commit there contains this file.
+/// Returns the date of the current commit, or `None` if git is missing or this is not a checkout. A source archive
+/// unpacked inside another repository does not count as a checkout, because no commit there contains this file.
 fn commit_seconds() -> Option<u64> {
     git(&["log", "-1", "--format=%ct", "--", "build.rs"]).filter(|known| !known.is_empty())?;
     seconds_of(git(&["log", "-1", "--format=%ct"]))

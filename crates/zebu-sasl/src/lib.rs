@@ -2,8 +2,8 @@
 //!
 //! A [`JaasFile`] contains users and passwords. One of its sections becomes a [`ServerLogin`] or a [`ClientLogin`],
 //! which creates an exchange for each connection. An exchange does no I/O: its `step` takes a token from the peer and
-//! returns the next token to send. The caller transmits the tokens, either in requests of type 102 (clients) or in the
-//! packets that servers exchange before their own protocol.
+//! returns the next token to send. The caller transmits the tokens: clients use requests of type 102, and servers use
+//! packets sent before the server-to-server protocol starts.
 //!
 //! ```text
 //! client                                    server
@@ -37,7 +37,8 @@ pub use server::{ServerExchange, ServerLogin, Step};
 ///
 /// # Errors
 ///
-/// If the file cannot be read or parsed. If the system's file is missing, there is no default realm.
+/// If the Kerberos configuration file cannot be read or parsed. A missing system-wide file just means that there is no
+/// default realm.
 pub fn default_realm(settings: &KerberosSettings) -> Result<Option<String>, SaslError> {
     let config = kerberos::Krb5Conf::with(settings)?;
     Ok(config.default_realm().map(str::to_owned))

@@ -35,7 +35,7 @@ enum Rule {
 /// `RULE:[parts:format](pattern)s/from/to/g`.
 #[derive(Clone, Debug)]
 struct Rewrite {
-    /// Number of parts, besides the realm, that a principal must have for the rule to apply.
+    /// The rule applies only to principals with this many parts, not counting the realm.
     parts: usize,
     /// Format string for the name: `$0` is the realm, and `$1` and `$2` are the parts of the principal.
     format: String,
@@ -166,9 +166,9 @@ fn expand<'a>(format: &str, text: impl Fn(usize) -> Option<&'a str>) -> Option<S
     Some(expanded)
 }
 
-/// Replaces each `$number` with the regular expression's group of that number, like `java.util.regex.Matcher`. Reads
-/// further digits as long as a group with the longer number exists. A backslash makes the next character literal.
-/// Returns `None` if there is no such group.
+/// Replaces each `$number` with the corresponding capture group, like `java.util.regex.Matcher`. Uses as many digits as
+/// still form a valid group number. A backslash escapes the next character. Returns `None` if a referenced group does
+/// not exist.
 fn fill<'a>(to: &str, groups: usize, group: impl Fn(usize) -> &'a str) -> Option<String> {
     let mut filled = String::new();
     let mut chars = to.chars().peekable();

@@ -1,8 +1,7 @@
 //! SCRAM-SHA-256 for both sides, without channel binding. Unlike DIGEST-MD5, the mechanism makes it expensive to guess
 //! the password from a recorded exchange.
 //!
-//! Only zebu's servers support this mechanism. A server recognizes the mechanism by the client's first token, which is
-//! the client's first SCRAM message.
+//! Only zebu servers support this mechanism. They recognize it because the client's first token is a SCRAM message.
 //!
 //! Source: RFC 5802 and RFC 7677.
 
@@ -40,8 +39,8 @@ pub(crate) fn is_first_message(token: &[u8]) -> bool {
 
 /// The keys of all users, which are derived from their passwords.
 pub(crate) struct Keys {
-    /// Random key from which the salt for each user name is derived. Even a name that does not exist always gets the
-    /// same salt, so the salt does not reveal which users exist.
+    /// Random key used to derive each user name's salt. Unknown names get a stable salt too, so the salt does not
+    /// reveal which users exist.
     salts: Hash,
     /// The users by their prepared names.
     users: BTreeMap<String, User>,
@@ -92,7 +91,7 @@ impl Keys {
             }
         });
         if let Err(error) = started {
-            // If the thread cannot be started, the keys of each user are derived in the user's first exchange.
+            // If the thread cannot be started, each user's keys are derived at first login.
             tracing::debug!(%error, "no thread derives the keys of users");
         }
         Ok(keys)
@@ -125,7 +124,7 @@ impl Verifier {
         }
     }
 
-    /// Checks the client's proof against the messages that both sides sign. Returns the server's last message.
+    /// Verifies the client's proof over the signed messages. Returns the server's final message.
     fn check(&self, signed: &str, proof: &Hash) -> Option<String> {
         let client_key = xor(proof, &sign(&self.stored_key, &[signed]));
         let is_valid = bool::from(Sha256::digest(client_key).ct_eq(&self.stored_key));
@@ -229,7 +228,7 @@ pub(crate) struct Request {
     bare: String,
 }
 
-/// The server's last message, as the client expects it.
+/// The final message that the client expects from the server.
 pub(crate) struct Expected(String);
 
 /// Header of the client's first message. It says that the client uses no channel binding, and does not want to act as
@@ -243,8 +242,8 @@ pub(crate) fn request(user: &str, nonce: String) -> (Vec<u8>, Request) {
     (format!("{HEADER}{bare}").into_bytes(), Request { nonce, bare })
 }
 
-/// Responds to the server's first message. Returns the response, and the message with which the server must then prove
-/// that it knows the password.
+/// Responds to the server's first message. Returns the response and the expected server reply, which proves that the
+/// server knows the password.
 pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result<(Vec<u8>, Expected), SaslError> {
     let message = text(token)?;
     let mut attributes = message.split(',');
@@ -259,7 +258,7 @@ pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result
     let salt = STANDARD
         .decode(attribute(attributes.next(), "s=")?)
         .map_err(|_| SaslError::Invalid("a salt that is not Base64"))?;
-    // Refuse a low number of iterations. An impostor could request it in order to guess the password faster.
+    // Reject low iteration counts, which would let an impostor crack the password faster.
     let iterations = attribute(attributes.next(), "i=")?
         .parse()
         .ok()
@@ -319,8 +318,8 @@ fn name(encoded: &str) -> Result<String, SaslError> {
     Ok(name)
 }
 
-/// Prepares a name or a password, so that different encodings of the same text are equal (SASLprep, RFC 4013). Text that
-/// the RFC does not allow is left unchanged.
+/// Normalizes a name or password so that equivalent spellings compare equal (SASLprep, RFC 4013). Text that the RFC
+/// prohibits is left unchanged.
 fn prepared(text: &str) -> Cow<'_, str> {
     stringprep::saslprep(text).unwrap_or(Cow::Borrowed(text))
 }

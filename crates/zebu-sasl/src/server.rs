@@ -26,10 +26,10 @@ struct Inner {
     service: Service,
     /// Users with passwords. `None` if the section has no entry with users.
     users: Option<Users>,
-    /// SCRAM-SHA-256 keys of the users with passwords. `None` if there are no such users, and for connections between
-    /// servers, because Java servers do not support the mechanism.
+    /// SCRAM-SHA-256 keys of the users with passwords. `None` if there are no such users. Also `None` for connections
+    /// between servers, because Java servers do not support SCRAM.
     keys: Option<Arc<scram::Keys>>,
-    /// The service for which Kerberos clients need tickets. `None` if the section has no Kerberos entry.
+    /// The Kerberos service that clients authenticate to. `None` if the section has no Kerberos entry.
     acceptor: Option<Arc<Acceptor>>,
 }
 

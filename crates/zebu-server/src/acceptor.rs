@@ -17,7 +17,7 @@ use crate::thread::PanicGuard;
 /// Interval between attempts to open a client port that is in use.
 const CLIENT_PORT_AGAIN: Duration = Duration::from_secs(1);
 
-/// Threads to which a port passes its new connections.
+/// The threads that receive a port's new connections.
 pub(crate) enum Route {
     /// The port accepts only plain text, so new connections go directly to the threads that serve clients.
     Plain(Arc<InTurn<Accepted>>),
@@ -77,8 +77,8 @@ impl Acceptor {
                     }
                 }
                 Err(error) => {
-                    // The usual cause is a lack of file descriptors, so wait briefly until other connections have been
-                    // closed.
+                    // The usual cause is running out of file descriptors, so wait briefly for other connections to
+                    // close.
                     tracing::warn!(%error, "could not accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -105,9 +105,9 @@ impl Acceptor {
 
     /// Moves the listener to another address. Existing connections stay open.
     ///
-    /// The old address is always released: clients no longer use it for this server, and another server may need it. If
-    /// the new address is in use, the acceptor retries until it is free. (Java ZooKeeper would accept no new clients
-    /// until the next reconfiguration.)
+    /// The old address is always released, because clients no longer look for this server there and another server may
+    /// need the address. If the new address is in use, the acceptor retries until it is free. (Java ZooKeeper would
+    /// accept no new clients until the next reconfiguration.)
     ///
     /// Source: `NIOServerCnxnFactory.reconfigure`.
     async fn move_port(&self, old: tokio::net::TcpListener, mut wanted: Listen) -> tokio::net::TcpListener {
@@ -121,8 +121,8 @@ impl Acceptor {
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }
-                // Close the old socket and try again. The old socket may block the new one, because a port cannot be
-                // open on all addresses and on a single address at the same time.
+                // Close the old socket and retry. The old socket may be in the way, because a port cannot be bound to
+                // the wildcard address and a specific address at the same time.
                 Err(_) if old.take().is_some() => continue,
                 Err(error) if !is_told => {
                     tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");

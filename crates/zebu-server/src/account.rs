@@ -1,6 +1,6 @@
 //! Finds the name of the user who runs the server.
 
-/// Returns the name of the account, or its number if it has no name in `/etc/passwd`.
+/// Returns the user name, or the numeric user id if `/etc/passwd` has no entry for the user.
 pub(crate) fn name() -> String {
     let number = rustix::process::geteuid().as_raw();
     let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();

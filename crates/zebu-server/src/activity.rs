@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Maximum time to wait for the lock when the table is read. Threads hold this lock only while they add themselves to
-/// the table.
+/// How long a reader waits for the table's lock. Threads hold the lock only while registering themselves.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -90,13 +89,13 @@ struct Slot {
     work: AtomicU64,
 }
 
-/// A thread's activity at the time when the table was read.
+/// A thread's activity at the moment the table was read.
 #[derive(Debug)]
 pub(crate) struct Busy {
     pub(crate) name: String,
     pub(crate) tid: Option<u32>,
     pub(crate) activity: &'static str,
-    /// Duration of the activity so far; `None` if the thread waits for work.
+    /// How long the activity has been running; `None` if the thread is idle.
     pub(crate) for_ms: Option<u64>,
 }
 
@@ -139,8 +138,7 @@ fn now_ms() -> u64 {
 }
 
 fn pack(activity: Activity) -> u64 {
-    // Store no start time for an idle thread, because reports do not show how long a thread has been idle. This avoids
-    // reading the clock.
+    // Skip reading the clock for an idle thread, because reports do not show idle times.
     let since_ms = match activity {
         Activity::Idle => 0,
         _ => now_ms(),
@@ -154,7 +152,7 @@ pub(crate) fn begin(activity: Activity) {
     let _ = OWN.try_with(|slot| slot.work.store(pack(activity), Ordering::Relaxed));
 }
 
-/// Records that the calling thread performs an activity. Dropping the returned guard restores the previous activity.
+/// Sets the calling thread's activity. Dropping the returned guard restores the previous activity.
 #[must_use]
 pub(crate) fn during(activity: Activity) -> During {
     let before = OWN.try_with(|slot| slot.work.swap(pack(activity), Ordering::Relaxed));
@@ -196,8 +194,8 @@ pub(crate) fn all() -> Option<Vec<Busy>> {
     Some(all)
 }
 
-/// Returns how long, in milliseconds, a thread has been busy with this activity. If there are several such threads,
-/// returns the longest time.
+/// Returns how long a thread has been busy with `activity`, in milliseconds. If several threads are, returns the
+/// longest time.
 pub(crate) fn longest_ms(activity: Activity) -> Option<u64> {
     let busy = all()?.into_iter().filter(|busy| busy.activity == activity.text());
     busy.filter_map(|busy| busy.for_ms).max()

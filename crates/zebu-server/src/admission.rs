@@ -1,5 +1,5 @@
-//! Limits the number of connections: in total and per client address for each port, and by the available file
-//! descriptors.
+//! Limits the number of connections: per port, per client address on each port, and according to the file descriptors
+//! available.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 
 use crate::config::Limits;
 
-/// Number of file descriptors reserved for files: the log and its next file, a snapshot, their directories, the small
-/// files next to them, and the files that four-letter words read (one at a time for each word). The server needs about
-/// a dozen.
+/// Number of file descriptors reserved for files. The server needs about a dozen: for the current and next log files, a
+/// snapshot, their directories, the small files stored alongside, and files read by four-letter words (one at a time
+/// per word).
 const DESCRIPTORS_OF_FILES: u64 = 16;
-/// Number of file descriptors reserved for connections from other servers, and again for HTTP connections: see
-/// [`User`].
+/// Number of file descriptors reserved for connections from other servers. The same number is reserved for HTTP
+/// connections; see [`User`].
 const DESCRIPTORS_OF_CONNECTIONS: u64 = 16;
 
 /// Number of connections from each client address, for `maxClientCnxns`.
@@ -94,8 +94,8 @@ impl Drop for Place {
     }
 }
 
-/// The kinds of peers that a connection can belong to, the most important first. For each kind except the last, some
-/// file descriptors are reserved that less important kinds cannot use.
+/// The kinds of peer, in descending order of importance. Every kind but the last has a reserve of file descriptors that
+/// less important kinds cannot use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum User {
     /// Another server. Without these connections, the ensemble has no leader.
@@ -122,7 +122,7 @@ impl Descriptors {
 
     /// `limit` is the number of files that this process may open.
     fn below(limit: u64, user: User) -> Self {
-        // If the limit is very low, a quarter of the descriptors is reserved in total.
+        // With a very low limit, reserve at most a quarter of the descriptors in total.
         let [files, connections] =
             [DESCRIPTORS_OF_FILES, DESCRIPTORS_OF_CONNECTIONS].map(|count| count.min(limit / 12));
         let reserved = match user {

@@ -21,8 +21,8 @@ impl Applied {
         }
     }
 
-    /// Returns the generation number of the current tree, which changes when the tree is replaced. Call this while the
-    /// replica is locked. Work that began on an earlier tree cannot continue on this one.
+    /// Returns the tree's generation number, which changes whenever the tree is replaced. Call this with the replica
+    /// locked. Work started on one generation cannot continue on a later one.
     pub(crate) fn tree_generation(&self) -> u64 {
         self.tree_generation.load(Ordering::Acquire)
     }

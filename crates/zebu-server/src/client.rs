@@ -1,4 +1,5 @@
-//! The task that serves one connection: reads from the socket, passes the received bytes on, and writes the output.
+//! The task that serves one connection: reads from the socket, hands the bytes off for processing, and writes the
+//! output.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -25,16 +26,16 @@ use crate::shared::Shared;
 use crate::thread::PanicGuard;
 use crate::{handshake, words};
 
-/// Maximum number of bytes that one read from a socket returns. All connections on a thread share one buffer, because
-/// the thread reads from one connection at a time.
+/// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
+/// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Smallest buffer size for reading from a socket. Used only while unhandled requests use much memory. A small TLS
-/// record still fits into this size.
+/// Smallest socket read size, used only while unhandled requests take up a lot of memory. It is still large enough for
+/// a small TLS record.
 const READ_BYTES_MIN: usize = 1 << 10;
-/// How often a connection whose large reply has to wait checks whether there is enough memory for this reply.
+/// How often a connection checks whether enough memory is free for a large reply that is being held back.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// If one read returns this many bytes, other connections are served before the next read. A client that sends without
-/// pause can therefore occupy its thread only for the duration of a few thousand requests.
+/// After a read of this many bytes, the connection yields to the others before reading again. A client that sends
+/// nonstop can therefore hold its thread for only a few thousand requests.
 const MUCH_BYTES: usize = 64 << 10;
 /// The buffer of unhandled bytes grows by doubling. It is shrunk if its capacity is at least this many times its
 /// length.
@@ -60,23 +61,23 @@ pub(crate) struct Client {
 struct Incoming {
     shared: Arc<Shared>,
     conn: ConnHandle,
-    /// Whether the connection's first frame still has to be handled.
+    /// Whether the connection's first frame has yet to be handled.
     is_new: bool,
     requests: Requests,
-    /// Bytes that are not handled yet: an incomplete frame, or complete frames that have to wait.
+    /// Bytes not yet handled: an incomplete frame, or complete frames that have to wait.
     kept: Vec<u8>,
     /// Length of `kept` that is currently counted toward the memory limits.
     reported_kept: usize,
     /// Memory for the first frame in `kept`. `None` if the frame is small, or only a small part of it has arrived.
     room: Option<Box<Room>>,
-    /// Whether the last read returned so much data that more may be waiting. If so, other connections should be served
+    /// Whether the last read was so large that more data may be waiting. If so, other connections should be served
     /// first.
     has_received_much: bool,
 }
 
-/// Whether a frame has the memory that it needs to arrive completely. See [`crate::limits::FrameRoom`].
+/// Whether enough memory is reserved to receive a whole frame. See [`crate::limits::FrameRoom`].
 enum Room {
-    /// The connection does not read until other frames use less memory.
+    /// Reading is paused until other frames release memory.
     Awaited(Reserving),
     /// The frame can arrive completely.
     Reserved(Reserved),
@@ -185,8 +186,8 @@ impl Client {
         }
     }
 
-    /// Like [`Client::wait`], for a connection that cannot continue because its client does not read its replies or
-    /// because all connections together exceed a limit.
+    /// Like [`Client::wait`], for a connection that is held back because its client is not reading replies or because a
+    /// server-wide limit is exceeded.
     async fn wait_held_back(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let Self {
             conn,
@@ -223,7 +224,7 @@ impl Client {
         self.conn.outbox.release();
     }
 
-    /// Writes waiting output. Returns whether the socket accepts no more at the moment.
+    /// Writes pending output. Returns `true` if the socket would block.
     fn write(&self) -> bool {
         let flushed = self.conn.outbox.flush(&self.shared.limits);
         if flushed == Flushed::Broken {
@@ -257,9 +258,9 @@ impl Client {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, draining).await;
     }
 
-    /// After a write has failed, handles the requests that arrived before the client closed the connection. A client may
-    /// close its session and disconnect without waiting for the reply. If it has not read all events, its system resets
-    /// the connection, but the requests are still in the socket.
+    /// Handles the requests still in the socket after a failed write. A client may close its session and disconnect
+    /// without waiting for the reply. If it leaves events unread, its operating system resets the connection, but the
+    /// requests it sent can still be read.
     async fn read_rest(&mut self, mut flow: Flow) {
         let handling = async {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
@@ -289,7 +290,7 @@ impl Client {
         let _ = tokio::time::timeout(LINGER_TIMEOUT, discarding).await;
     }
 
-    /// While the server stops, waits until all accepted requests have been answered, then writes the remaining output.
+    /// At shutdown, waits until all accepted requests have been answered, then writes the remaining output.
     async fn finish(&mut self) {
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
         while self.conn.in_flight.load(Ordering::Acquire) > 0
@@ -325,8 +326,8 @@ impl Incoming {
         Flow::Closed
     }
 
-    /// Returns whether a paused connection can resume. It can if the client has read enough replies, or if the
-    /// connection was paused only to let others run.
+    /// Returns whether a paused connection can resume: either the client has read enough replies, or the pause was only
+    /// to let other connections run.
     fn may_go_on(&self) -> bool {
         self.conn.is_choked.load(Ordering::Acquire) && self.shared.limits.may_answer(self.conn.outbox.len())
     }
@@ -389,7 +390,7 @@ impl Incoming {
         self.conn.awaits_room.store(awaits_room, Ordering::Relaxed);
     }
 
-    /// Returns whether the connection does not read because the large frames of other connections use too much memory.
+    /// Returns whether reading is paused because large frames on other connections use too much memory.
     fn awaits_room(&self) -> bool {
         matches!(self.room.as_deref(), Some(Room::Awaited(_)))
     }
@@ -412,8 +413,8 @@ impl Incoming {
         }
     }
 
-    /// Returns the maximum number of bytes to read from the socket. If unhandled requests use much memory, the
-    /// connection reads only the rest of its first frame, or the part that needs no reservation.
+    /// Returns the maximum number of bytes to read from the socket. Under memory pressure from unhandled requests, the
+    /// connection reads only the rest of its first frame, or as much as is allowed without a reservation.
     fn read_bytes_max(&self) -> usize {
         if !self.shared.limits.is_crowded() {
             return READ_BYTES;
@@ -512,7 +513,7 @@ fn decrypt(records: &Mutex<Records>, wire: &[u8], conn: &Conn, incoming: &mut In
     })
 }
 
-/// Returns the length of the first frame in `bytes`, as its client has announced it.
+/// Returns the length of the first frame in `bytes`, according to its length prefix.
 fn frame_bytes(bytes: &[u8]) -> usize {
     bytes
         .first_chunk()
@@ -562,8 +563,8 @@ mod tests {
         server.stop();
     }
 
-    /// The table of watches keeps a closed connection in memory until all watches of this connection have been removed.
-    /// The client must not have to wait for that.
+    /// The watch table keeps a closed connection in memory until all its watches are removed. The client must see the
+    /// connection close without waiting for this cleanup.
     #[test]
     fn client_sees_the_end_while_others_still_hold_the_connection() {
         let dir = tempfile::tempdir().unwrap();
@@ -579,8 +580,8 @@ mod tests {
         server.stop();
     }
 
-    /// If a client closes its session and disconnects without reading all events, its system resets the connection. The
-    /// server must still handle the request to close the session.
+    /// If a client closes its session and disconnects with events unread, its operating system resets the connection.
+    /// The server must still handle the request to close the session.
     #[test]
     fn requests_that_have_arrived_are_handled_after_a_write_has_failed() {
         let dir = tempfile::tempdir().unwrap();

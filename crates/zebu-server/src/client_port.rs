@@ -15,14 +15,14 @@ use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
-/// How long a client may have to wait before it is turned away while the server loads its data. Most servers finish
-/// loading within this time, so they turn no client away.
+/// How long a client may be kept waiting during data loading before it is turned away. Most servers finish loading
+/// sooner, and so turn no one away.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// How long a connection may stay silent while the server loads its data.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Maximum number of silent connections that are kept open while the server loads its data. At this limit, each new one
-/// replaces the oldest one.
+/// Maximum number of silent connections kept open while the server loads its data. At the limit, a new connection
+/// evicts the oldest.
 const SILENT_MAX: usize = 64;
 
 /// The open client ports. At least one is open.
@@ -53,9 +53,9 @@ impl ClientPorts {
         })
     }
 
-    /// Runs `load`. Until it returns, closes all new connections, so that clients try another server instead of waiting
-    /// for this one. A standalone server also answers four-letter words before it closes a connection. Otherwise, a
-    /// failed health check might restart the server, and loading would begin again.
+    /// Runs `load`, closing all new connections in the meantime so that clients try another server instead of waiting.
+    /// A standalone server still answers four-letter words. Otherwise, a failed health check might restart the server,
+    /// and loading would start over.
     ///
     /// Source: `ZooKeeperServerMain.runFromConfig`; a member of an ensemble opens the port later (`QuorumPeer.start`).
     pub(crate) fn turn_away_during<T>(&self, config: &Config, load: impl FnOnce() -> T) -> T {
@@ -107,7 +107,7 @@ impl ClientPorts {
 
 /// If a four-letter word has arrived on a new connection, answers it. Returns `false` if nothing has arrived yet.
 fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
-    // Read more than the word: closing a socket with unread bytes could destroy the answer.
+    // Read past the word, because closing a socket with unread bytes could discard the answer.
     let mut received = [0; 64];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
     let word = match read {
@@ -133,8 +133,8 @@ impl<F: FnMut()> Drop for Finally<F> {
 /// Reads the private key and the trusted certificates if a client port accepts TLS.
 ///
 /// # Errors
-/// If no client port is configured, or if a file is missing or invalid. (Java ZooKeeper starts even with such a file,
-/// and then resets every connection.)
+/// If no client port is configured, or if a file is missing or invalid. (Java ZooKeeper starts despite a bad file, and
+/// then resets every connection.)
 pub(crate) fn tls(config: &Config) -> Result<Option<Arc<TlsContext>>, StartError> {
     if config.client.is_none() && config.secure_client.is_none() {
         return Err(StartError::Config("no clientPort".into()));
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
     use crate::stalled_tests::support::{Client, Handshake, connect, word};
 
-    /// If health checks failed while a large tree is loaded, the server would be restarted again and again.
+    /// If health checks failed while a large tree was loading, the server would be stuck in a restart loop.
     #[test]
     fn words_are_answered_while_a_server_without_an_ensemble_loads_its_data() {
         let dir = tempfile::tempdir().unwrap();

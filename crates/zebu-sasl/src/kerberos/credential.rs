@@ -1,4 +1,4 @@
-//! A client's tickets, and the requests for them: RFC 4120, sections 3.1 and 3.3.
+//! A client's tickets and how to request them: RFC 4120, sections 3.1 and 3.3.
 
 use std::time::{Duration, SystemTime};
 
@@ -44,7 +44,7 @@ pub(super) struct Credential {
     pub(super) ticket: Any,
     pub(super) start: SystemTime,
     pub(super) end: SystemTime,
-    /// Time until which the ticket can be renewed; `None` if it cannot be renewed.
+    /// Latest time the ticket can be renewed; `None` if it is not renewable.
     pub(super) renew_until: Option<SystemTime>,
 }
 
@@ -63,7 +63,7 @@ impl Credential {
             client: Some(client),
             server: &Principal::ticket_granting(&client.realm, &client.realm),
             options: &[option::RENEWABLE],
-            // Request a long renewal period, which the KDC reduces to the maximum that it allows.
+            // Request a long renewal period; the KDC caps it at its own maximum.
             renew_until: Some(SystemTime::now() + Duration::from_secs(7 * 24 * 3600)),
             encryptions,
         };
@@ -212,7 +212,7 @@ impl Credential {
         client: &Principal,
         server: &Principal,
     ) -> Result<Self, KerberosError> {
-        // Accept both message numbers that a reply can contain, because some KDCs send the wrong one.
+        // Accept either reply tag (AS or TGS), because some KDCs send the wrong one.
         let part: KdcRepPart =
             message::decode(kind::AS_REP_PART, part).or_else(|_| message::decode(kind::TGS_REP_PART, part))?;
         let granted = part.server.in_realm(part.server_realm);
@@ -266,8 +266,8 @@ impl Request<'_> {
     }
 }
 
-/// Encrypts the current time, which proves to the KDC that the client knows its key. Uses the client's newest key
-/// among those whose encryption type the KDC has reported.
+/// Encrypts the current time to prove to the KDC that the client knows its key. Uses the client's newest key with an
+/// encryption type the KDC listed.
 fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, KerberosError> {
     let methods = error
         .data
@@ -300,7 +300,7 @@ fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, Kerb
     })
 }
 
-/// Converts the KDC's error message into the reason why it refused a request.
+/// Converts the KDC's error message into an error that explains the refusal.
 fn refusal(error: KrbError, client: &Principal, server: &Principal) -> KerberosError {
     let cause = match error.code {
         6 => format!("{client} is unknown"),

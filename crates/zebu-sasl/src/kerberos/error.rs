@@ -41,7 +41,7 @@ pub(crate) enum KerberosError {
         /// The principals in the file.
         present: String,
     },
-    /// A keytab contains keys for the principal, but not the key with which the ticket is encrypted.
+    /// A keytab has keys for the principal, but not the key that encrypted the ticket.
     #[error(
         "the ticket for {principal} needs {needed}; {} has {present}: export the keytab again, or let the client get a new ticket",
         keytab.display()
@@ -59,7 +59,7 @@ pub(crate) enum KerberosError {
     /// The client's ticket is for another service, or for another name of this service.
     #[error("the client's ticket is for {ticket}, and this service is {service}")]
     OtherService {
-        /// The service named in the client's ticket, shortened.
+        /// The service name from the client's ticket, truncated.
         ticket: String,
         /// The principal of this service.
         service: Principal,
@@ -67,7 +67,7 @@ pub(crate) enum KerberosError {
     /// An encryption type that zebu does not support.
     #[error("{} is not supported: only AES is; set the types that the KDC issues for this principal", encryption_name(*.0))]
     UnsupportedEncryption(i32),
-    /// The clocks of client and server differ too much.
+    /// The client and server clocks are too far apart.
     #[error("clock skew: the clock of {client} is {}", ahead(*difference))]
     ClientClock {
         /// The client.
@@ -86,7 +86,7 @@ pub(crate) enum KerberosError {
     /// The client's ticket is postdated, and not valid yet.
     #[error("the ticket of {0} is not valid yet")]
     TicketNotValid(Principal),
-    /// The client's first message has been received before, so this one may be a replay.
+    /// An identical first message was received earlier, so this may be a replay attack.
     #[error("the message with which {0} identifies itself was received before")]
     Replay(Principal),
     /// The client's name differs from the name in the ticket.
@@ -210,7 +210,7 @@ impl KerberosError {
     }
 }
 
-/// Lists the distinct items, but only the first few, so that the log line stays readable.
+/// Lists the first few distinct items. The rest are omitted to keep the log line readable.
 fn list(items: impl Iterator<Item = String>) -> String {
     const SHOWN: usize = 8;
     let items: BTreeSet<String> = items.collect();

@@ -21,15 +21,14 @@ use super::ticket_cache;
 use super::token::{self, Content, Side};
 use crate::ClientStep;
 
-/// Minimum remaining lifetime of a ticket for a new exchange. An exchange takes some time, so a ticket that expires
-/// sooner is replaced first.
+/// Minimum lifetime a ticket must have left to be used for a new exchange. Exchanges take time, so a ticket closer to
+/// expiry is replaced first.
 const MIN_LIFE: Duration = Duration::from_secs(30);
 
-/// Minimum time between two attempts to renew tickets.
+/// Minimum time between ticket renewal attempts.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Maximum time that the renewal thread sleeps. The thread then reads the system's clock again, because somebody may
-/// have changed the clock.
+/// Longest the renewal thread sleeps before it rechecks the system clock, which may have been changed.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 
 /// GSS-API flags: detect replayed and out-of-order messages, allow signing. Like Java's client, zebu does not request
@@ -75,7 +74,7 @@ struct Tickets {
 }
 
 impl Initiator {
-    /// Logs in at the KDC. Blocks until the KDC replies or a time limit has passed.
+    /// Logs in to the KDC. Blocks until the KDC replies or the request times out.
     ///
     /// # Errors
     /// If a file cannot be read, no KDC replies, or the KDC refuses the client.
@@ -114,9 +113,9 @@ impl Initiator {
         self.login.tickets().granting.client.clone()
     }
 
-    /// Begins an exchange with a service, named as `SERVICE/HOST` or `SERVICE/HOST@REALM`. The first exchange with a
-    /// service requests a ticket from the KDC, and blocks until the KDC replies or a time limit has passed. Later
-    /// exchanges use the same ticket.
+    /// Begins an exchange with a service, given as `SERVICE/HOST` or `SERVICE/HOST@REALM`. The first exchange with a
+    /// service requests a ticket and blocks until the KDC replies or the request times out. Later exchanges reuse the
+    /// ticket.
     ///
     /// # Errors
     /// If no ticket for the service can be obtained.
@@ -129,7 +128,7 @@ impl Initiator {
         Ok(InitiatorExchange::new(self.login.ticket_for(&service)?))
     }
 
-    /// Forgets the tickets for services. The next exchange with each service requests a new one.
+    /// Discards the cached service tickets. The next exchange with each service requests a new ticket.
     pub(crate) fn forget_tickets(&self) {
         self.login.tickets().services.clear();
     }
@@ -182,7 +181,7 @@ impl Login {
             return Ok(ticket.clone());
         }
         let granting = tickets.granting.clone();
-        // Release the lock before contacting the KDC, so that the tickets for other services stay available.
+        // Release the lock before contacting the KDC, so that tickets for other services can still be looked up.
         drop(tickets);
         let ticket = granting.ticket_for(&self.config, service)?;
         self.tickets().services.insert(service.clone(), ticket.clone());
@@ -204,8 +203,8 @@ impl Login {
         self.renewal() <= SystemTime::now()
     }
 
-    /// Returns how long the renewal thread waits before the next renewal. After a failure, the wait is short enough for
-    /// several attempts before the ticket expires.
+    /// Returns how long the renewal thread should sleep. After a failure, the wait is short enough to allow several
+    /// retries before the ticket expires.
     fn pause(&self, failed: bool) -> Duration {
         let until = |time: SystemTime| time.duration_since(SystemTime::now()).unwrap_or_default();
         if failed {
@@ -221,7 +220,7 @@ impl Login {
         let old = self.tickets().granting.clone();
         let new = match first_ticket(&self.config, &self.source, self.keytab.as_ref()) {
             Ok(ticket) if ticket.end > old.end => Ok(ticket),
-            // The ticket cache contains no newer ticket, so the user has not run `kinit` again. Renew the old ticket.
+            // The user has not rerun `kinit`, so the ticket cache has no newer ticket. Renew the old one.
             _ if self.keytab.is_none() && old.renew_until.is_some() => old.renew(&self.config),
             other => other,
         };
@@ -239,8 +238,8 @@ impl Login {
         tracing::debug!(principal = %granting.client, "renewed the Kerberos ticket");
         let services: Vec<Principal> = self.tickets().services.keys().cloned().collect();
         let renewed = services.into_iter().filter_map(|service| {
-            // If no new ticket can be obtained, for example because the service no longer exists, remove the service
-            // from the cache. The next connection to the service requests a ticket.
+            // Drop the service from the cache if its ticket cannot be replaced, for example because the service no
+            // longer exists. The next connection to the service will request a ticket.
             let ticket = granting.ticket_for(&self.config, &service).ok()?;
             Some((service, ticket))
         });
@@ -289,7 +288,7 @@ impl InitiatorExchange {
                 let key = Key::random(self.credential.key.kind())?;
                 let mut sequence = [0; 4];
                 getrandom::fill(&mut sequence)?;
-                // Old servers read the sequence number as a signed number, so its top bit must be zero.
+                // Old servers treat the sequence number as signed, so clear the top bit.
                 let sequence = u32::from_be_bytes(sequence) >> 1;
                 // Content of the checksum field (RFC 4121, section 4.1.1): the length of the channel bindings, empty
                 // bindings, and the flags.

@@ -11,15 +11,15 @@ use super::srv;
 
 const PORT: u16 = 88;
 
-/// Maximum size of a request that is first sent over UDP. Most networks transmit datagrams of this size without
-/// fragmentation. Longer requests are sent over TCP right away.
+/// Size limit for trying a request over UDP first. Most networks carry datagrams of this size without fragmentation.
+/// Larger requests go straight to TCP.
 const MAX_DATAGRAM: usize = 1400;
 
-/// Maximum size of a reply. Replies that list a user's groups can be long, but not this long.
+/// Maximum size of a reply. Even replies that list a user's groups stay below this limit.
 const MAX_REPLY: u32 = 4 << 20;
 
-/// Time limit for a reply over UDP. A KDC normally answers within milliseconds. MIT's library waits equally long before
-/// it tries the next KDC.
+/// Timeout for a UDP reply. A KDC normally answers within milliseconds. MIT's library uses the same timeout before
+/// trying the next KDC.
 const DATAGRAM_TIME: Duration = Duration::from_secs(1);
 const CONNECT_TIME: Duration = Duration::from_secs(2);
 const REPLY_TIME: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub(super) fn ask(config: &Krb5Conf, realm: &str, request: &[u8]) -> Result<Vec<
     })
 }
 
-/// Returns the KDCs of a realm: those in `krb5.conf`, or else those in DNS.
+/// Returns the KDCs of a realm from `krb5.conf`, falling back to DNS.
 fn kdcs(config: &Krb5Conf, realm: &str) -> Result<Vec<String>, KerberosError> {
     let listed = config.kdcs(realm);
     if !listed.is_empty() {

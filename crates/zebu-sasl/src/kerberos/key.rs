@@ -64,7 +64,7 @@ impl EncryptionType {
         }
     }
 
-    /// Returns the number of the checksum type that belongs to this encryption type.
+    /// Returns the id of the checksum type used with this encryption type.
     pub(crate) const fn checksum_number(self) -> i32 {
         match self {
             Self::Aes128Sha1 => 15,
@@ -108,7 +108,7 @@ pub(crate) fn encryption_name(number: i32) -> String {
     name.to_owned()
 }
 
-/// The purpose of a derived key, as the last byte of the constant from which the key is derived.
+/// The purpose of a derived key. The value is the last byte of the derivation constant.
 #[derive(Clone, Copy)]
 enum Purpose {
     Checksum = 0x99,
@@ -134,7 +134,7 @@ impl Key {
         })
     }
 
-    /// Returns whether zebu supports the encryption type with this number.
+    /// Returns whether zebu supports the encryption type with this id.
     pub(crate) fn is_supported(number: i32) -> bool {
         EncryptionType::from_number(number).is_some()
     }
@@ -177,11 +177,11 @@ impl Key {
         Ok(data)
     }
 
-    /// Decrypts a message. Returns `None` if the message was changed, or was encrypted with another key or for another
-    /// purpose.
+    /// Decrypts a message. Returns `None` if the message was tampered with, or was encrypted with a different key or
+    /// usage number.
     pub(crate) fn decrypt(&self, usage: u32, encrypted: &[u8]) -> Option<Vec<u8>> {
         let (data, tag) = encrypted.split_at_checked(encrypted.len().checked_sub(self.kind.checksum_bytes())?)?;
-        // No message is empty, so the data must be longer than the confounder.
+        // Messages are never empty, so the data must be longer than the confounder.
         if data.len() <= BLOCK_BYTES {
             return None;
         }

@@ -1,7 +1,7 @@
 //! Keytabs: files with the keys of services, in the format of MIT's library.
 //!
-//! When an administrator changes a key, the keytab keeps the old key next to the new one, because tickets for the old
-//! key are still in use. A keytab can therefore have several entries for each principal.
+//! A keytab can have several entries per principal: after a key change, it keeps the old key alongside the new one,
+//! because tickets encrypted with the old key are still in use.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub(crate) struct Entry {
     pub(crate) key: Option<Key>,
 }
 
-/// Returns the entries of a keytab, in the order of the file. Skips deleted entries.
+/// Returns the entries of a keytab in file order, skipping deleted entries.
 ///
 /// The file begins with `05 02`. Each entry consists of:
 ///
@@ -105,8 +105,8 @@ impl Keytab {
         &self.path
     }
 
-    /// Returns the current entries. Reads the file again if its time, size or inode has changed. If the file cannot be
-    /// read, the old entries stay in use.
+    /// Returns the current entries. Reloads the file if its modification time, size or inode has changed. Keeps the old
+    /// entries if the file cannot be read.
     pub(crate) fn entries(&self) -> Arc<Vec<Entry>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Ok(stamp) = stamp(&self.path) else {

@@ -72,7 +72,7 @@ fn principal_of(text: &str, config: &Krb5Conf) -> Result<Principal, KerberosErro
     Ok(principal)
 }
 
-/// Returns a file's path without the prefix `FILE:`, which Kerberos tools write.
+/// Strips the `FILE:` prefix that Kerberos tools put in front of a path.
 fn path_of(text: &str) -> PathBuf {
     text.strip_prefix("FILE:").unwrap_or(text).into()
 }

@@ -17,7 +17,7 @@ use super::principal::Principal;
 /// Version of the Kerberos protocol, which is the first field of most messages.
 pub(crate) const VERSION: i32 = 5;
 
-/// Message numbers: the `APPLICATION` tag, and also the field `msg-type` in messages that have this field.
+/// Message types. Each is used as the `APPLICATION` tag, and as the `msg-type` field where a message has one.
 pub(crate) mod kind {
     pub(crate) const TICKET: u32 = 1;
     pub(crate) const AUTHENTICATOR: u32 = 2;
@@ -361,8 +361,8 @@ sequence! {
 }
 
 sequence! {
-    /// `ETYPE-INFO2-ENTRY`: the encryption type of a client's key that the KDC knows. The salt and parameters are only
-    /// needed for passwords.
+    /// `ETYPE-INFO2-ENTRY`: an encryption type for which the KDC has a key for the client. The salt and parameters are
+    /// only needed for passwords.
     #[derive(Clone, Debug, Sequence)]
     EncryptionInfo {
         "0" => encryption: i32,
@@ -406,7 +406,7 @@ pub(crate) fn has_flag(flags: &BitString, flag: usize) -> bool {
     flags.get(flag) == Some(true)
 }
 
-/// Converts a time to the format of Kerberos, which has a separate field for the microseconds.
+/// Converts a time to Kerberos format, which stores the microseconds in a separate field.
 pub(crate) fn time_of(time: SystemTime) -> der::Result<(GeneralizedTime, i32)> {
     let since_epoch = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let seconds = GeneralizedTime::from_unix_duration(Duration::from_secs(since_epoch.as_secs()))?;

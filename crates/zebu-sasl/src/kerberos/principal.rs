@@ -18,7 +18,7 @@ impl Principal {
     /// empty.
     ///
     /// # Errors
-    /// If the name, a part or the realm after an `@` is empty.
+    /// If the name or any of its parts is empty, or if no realm follows the `@`.
     pub(crate) fn parse(text: &str) -> Result<Self, KerberosError> {
         let mut fields = vec![String::new()];
         let mut is_realm = false;
@@ -84,8 +84,8 @@ impl fmt::Display for Principal {
     }
 }
 
-/// Writes a part of a name with backslashes as escapes. Without them, a slash in the part would look like the separator
-/// between name and host, and a line feed would begin a new line in the log.
+/// Writes one part of a name with backslash escapes. Unescaped, a slash would look like the separator between name and
+/// host, and a line feed would start a new log line.
 fn escape(part: &str, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     for character in part.chars() {
         match character {

@@ -53,7 +53,7 @@ impl Recording {
         Arc::new(Acceptor::new(service, self.keytab.path(), Duration::from_secs(300)).unwrap()).exchange()
     }
 
-    /// Returns the error for the first token if it arrives `seconds` later than in the recording.
+    /// Returns the error that results when the first token arrives `seconds` later than in the recording.
     fn error_after(&self, seconds: i64) -> KerberosError {
         let shift = Duration::from_secs(seconds.unsigned_abs());
         let now = if seconds < 0 {

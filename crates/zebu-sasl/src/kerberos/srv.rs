@@ -19,13 +19,13 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Maximum number of name servers to ask, as in the C library.
 const NAME_SERVERS_MAX: usize = 3;
 const PORT: u16 = 53;
-/// Time limit for each operation over TCP, which is used only for replies that do not fit into a datagram.
+/// Timeout for each TCP operation. TCP is used only for replies too large for a datagram.
 const TCP_TIME: Duration = Duration::from_secs(2);
 /// Names of the SRV records for UDP and TCP. KDCs that support only TCP have no record for UDP.
 const SERVICES: [&str; 2] = ["_kerberos._udp", "_kerberos._tcp"];
 
-/// Returns the KDCs of a realm as `host:port`, in the order in which to try them. The list is empty if DNS has no such
-/// record.
+/// Returns the KDCs of a realm as `host:port`, in the order they should be tried. The list is empty if DNS has no SRV
+/// records for the realm.
 ///
 /// # Errors
 /// If no name server replies.
@@ -86,7 +86,7 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Vec<String>> {
     }
 }
 
-/// Returns the hosts and ports in a reply, those with the lowest priority value first.
+/// Returns the hosts and ports in a reply, sorted by ascending priority value.
 fn addresses(reply: &Packet<'_>) -> Vec<String> {
     let mut records: Vec<_> = reply
         .answers

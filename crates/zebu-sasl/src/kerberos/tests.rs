@@ -80,7 +80,7 @@ fn client_logs_in_and_is_recognized_with_each_encryption_type() {
         let files = Files::of(&kdc);
         let client = files.log_in(&kdc.start(), "bob").unwrap();
         let server = files.acceptor().unwrap();
-        // In the second exchange, the client uses the same ticket.
+        // The second exchange reuses the ticket.
         for _ in 0..2 {
             assert_eq!(exchange(&client, &server).unwrap(), "bob@HOME");
         }
@@ -134,7 +134,7 @@ fn client_without_a_key_is_told_what_the_keytab_has() {
     );
 }
 
-/// Returns the service's error for a ticket that this KDC issued to `bob`.
+/// Returns the error with which the service rejects a ticket issued to `bob` by `kdc`.
 fn refusal_of(kdc: &TestKdc) -> String {
     let (bob, service) = (principal("bob"), principal("zookeeper/localhost"));
     let key = Key::random(EncryptionType::Aes256Sha1).unwrap();

@@ -14,7 +14,7 @@ use super::principal::Principal;
 
 const MAX_BYTES: u64 = 16 << 20;
 
-/// Prefixes that mark ticket caches of other types, which MIT's library supports and zebu does not.
+/// Prefixes of ticket cache types that MIT's library supports but zebu does not.
 const OTHER_TYPES: [&str; 5] = ["DIR:", "KEYRING:", "KCM:", "API:", "MEMORY:"];
 
 /// Returns the ticket-granting ticket of the cache's user, which is needed to request other tickets.
@@ -72,8 +72,8 @@ fn principal(reader: &mut Reader<'_>) -> Option<Principal> {
     })
 }
 
-/// Reads one credential. The inner `None` means that zebu cannot use the credential. For example, MIT's library also
-/// stores settings in this form.
+/// Reads one credential. The inner `None` means that zebu cannot use the entry, for example because it is a setting
+/// that MIT's library stored as a credential.
 fn credential(reader: &mut Reader<'_>, is_newest: bool) -> Option<Option<Credential>> {
     let client = principal(reader)?;
     let server = principal(reader)?;
@@ -86,7 +86,7 @@ fn credential(reader: &mut Reader<'_>, is_newest: bool) -> Option<Option<Credent
     let (authenticated, start, end, renew_until) = (time()?, time()?, time()?, time()?);
     let _is_for_user_to_user = reader.u8()?;
     let _flags = reader.i32()?;
-    // Skip the addresses and the authorization data. Both are lists of items with a type and bytes.
+    // Skip the addresses and the authorization data. Both are lists of (type, bytes) pairs.
     for _ in 0..2 {
         for _ in 0..reader.i32()? {
             reader.u16()?;

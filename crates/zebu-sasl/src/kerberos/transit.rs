@@ -1,8 +1,8 @@
 //! Checks the realms through which a client's ticket has passed: RFC 4120, section 3.3.3.2.
 //!
-//! Each realm on the path could forge the client's name. A ticket from another realm is therefore accepted only if its
-//! path leads up from the client's realm to a common ancestor, and down to the server's realm, as in MIT's library
-//! without `capaths`. Usually, the KDC has already checked the path, and notes this in the ticket.
+//! Any realm on the path could forge the client's name. A cross-realm ticket is therefore accepted only if its path
+//! leads up from the client's realm to a common ancestor and then down to the server's realm. MIT's library does the
+//! same without `capaths`. Usually the KDC has already checked the path and marked the ticket accordingly.
 
 use super::error::KerberosError;
 
@@ -18,8 +18,8 @@ pub(super) fn check(encoded: &[u8], client: &str, server: &str) -> Result<(), Ke
     let text = std::str::from_utf8(encoded).map_err(|_| refused("?"))?;
     let mut previous = String::new();
     for field in text.split(',') {
-        // An empty field means all realms between its two neighbours. If both neighbours are on the allowed path, so
-        // are these realms.
+        // An empty field stands for all realms between its two neighbours. If both neighbours are on the allowed path,
+        // the realms between them are too.
         if field.is_empty() {
             continue;
         }

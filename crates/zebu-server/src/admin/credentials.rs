@@ -13,7 +13,7 @@ use crate::greeting::ids_of_certificate;
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Header field to which each proxy adds the address from which it has received the request.
+/// Header to which each proxy appends the address it received the request from.
 const FORWARDED_FOR: header::HeaderName = header::HeaderName::from_static("x-forwarded-for");
 
 /// Why a caller has no identities.
@@ -25,15 +25,14 @@ pub(super) enum Refusal {
     Invalid,
 }
 
-/// Returns whether a request contains a user name and a password. Web pages of other sites cannot send them, because
-/// they do not know them.
+/// Returns whether a request contains a user name and password. A cross-site web page would not know these credentials.
 pub(super) fn has_password(headers: &HeaderMap) -> bool {
     let field = headers.get(header::AUTHORIZATION);
     field.is_some_and(|field| field.as_bytes().starts_with(b"digest "))
 }
 
-/// Returns the identities that a request proves by its header field `Authorization`: `digest USER:PASSWORD`, `ip` (the
-/// address of the caller) or `x509` (the certificate of the TLS connection).
+/// Returns the identities established by a request's `Authorization` header: `digest USER:PASSWORD`, `ip` (the caller's
+/// address) or `x509` (the TLS client certificate).
 ///
 /// As on the client port, every combination of user and password is accepted. The ACLs decide what the user may do.
 ///
@@ -63,16 +62,16 @@ pub(super) fn identities(shared: &Arc<Shared>, request: &Request) -> Result<Vec<
     auth::authenticate(&shared.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
 }
 
-/// Returns the address of the client for which a proxy sends the request. Source:
+/// Returns the address of the original client of a proxied request. Source:
 /// `IPAuthenticationProvider.getClientIPAddress`.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     let addresses = headers.get(FORWARDED_FOR)?.to_str().ok()?;
     addresses.split(',').next()?.trim().parse().ok()
 }
 
-/// Returns whether the admin port trusts only certificates that a client port would also trust. The admin port uses the
-/// TLS settings for connections between servers. If these were less strict, a client could identify itself with a
-/// certificate that is revoked or not meant for clients.
+/// Returns whether the admin port checks certificates at least as strictly as a client port. The admin port uses the
+/// server-to-server TLS settings. If those are laxer, a client could authenticate with a certificate that is revoked or
+/// not meant for clients.
 ///
 /// Source: `X509AuthenticationProvider.handleAuthentication`, which checks the certificate again with the settings for
 /// clients.
@@ -85,11 +84,11 @@ fn checks_like_client_port(servers: &TlsSettings, clients: &TlsSettings) -> bool
         && (!clients.ocsp || servers.ocsp)
 }
 
-/// Returns whether a caller may take and restore snapshots: the caller is a superuser, or the ACL of `/` gives all
-/// permissions to the caller by name.
+/// Returns whether a caller may take and restore snapshots. The caller must be a superuser, or be explicitly granted
+/// all permissions in the ACL of `/`.
 ///
-/// In Java ZooKeeper, permissions for everybody (`world:anyone`) count too. They are the default, so anybody who
-/// reaches the admin port may replace all data there.
+/// Java ZooKeeper also counts permissions granted to `world:anyone`. Since that is the default ACL, anyone who can
+/// reach a Java server's admin port can replace all its data.
 pub(super) fn may_administer(shared: &Shared, ids: &[Id]) -> bool {
     if ids.iter().any(|id| id.scheme == access::SUPER) {
         return true;

@@ -1,9 +1,9 @@
-//! Recognizes requests from web pages of other sites. The browser of a user with access to the admin port can send them
-//! without the user's knowledge.
+//! Detects cross-site requests. A web page can make a user's browser send requests to the admin port without the user's
+//! knowledge.
 //!
-//! A page of another site cannot read the response, because the admin server never permits that (CORS). But the request
-//! itself could change something. The owner of a site can also let its host name point to the address of this machine.
-//! Pages of that site could then read responses (DNS rebinding).
+//! A cross-site page cannot read the response, because the admin server never allows it (CORS), but the request itself
+//! could change state. A site owner can also point the site's host name at this machine, which would let the site's
+//! pages read responses (DNS rebinding).
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,8 +11,8 @@ use zebu_http::{HeaderMap, header};
 
 use crate::words::host_name;
 
-/// Returns whether the request comes from a web page of another origin. Only browsers send the header fields that show
-/// the origin.
+/// Returns whether the request comes from a cross-origin web page. Only browsers send the headers that reveal the
+/// origin.
 pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     match text("sec-fetch-site") {
@@ -28,8 +28,8 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     origin.is_none() || origin != text("host")
 }
 
-/// Returns whether the `Host` field of a request contains a name that cannot belong to `address`, the address of the
-/// port or of the client. If `address` is not a loopback address, the name is not checked and the result is `false`.
+/// Returns whether the request's `Host` header names a host that cannot belong to `address`, which is the address of
+/// the port or of the client. Always returns `false` for non-loopback addresses.
 pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool {
     if !address.ip().to_canonical().is_loopback() {
         return false;
@@ -50,8 +50,8 @@ pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool
         && !std::fs::read_to_string("/etc/hosts").is_ok_and(|hosts| is_loopback_name(&hosts, &name))
 }
 
-/// Returns whether the file `/etc/hosts` maps a name to a loopback address. Debian does so with the full name of a
-/// machine.
+/// Returns whether `/etc/hosts` maps a name to a loopback address, as Debian does for the machine's fully qualified
+/// name.
 fn is_loopback_name(hosts: &str, name: &str) -> bool {
     hosts.lines().any(|line| {
         let mut words = line.split('#').next().unwrap_or_default().split_ascii_whitespace();

@@ -27,8 +27,8 @@ pub(super) fn started(server: Option<&Arc<Shared>>) -> Response {
     report("started", server.is_none().then(loading))
 }
 
-/// Answers `/readyz`: the server is ready if it serves clients with a quorum, has the history of its leader, and its
-/// disk works.
+/// Answers `/readyz`: the server is ready if it has a quorum, is serving clients, has caught up with its leader, and
+/// has a working disk.
 ///
 /// A server with a nearly full disk is ready too, because it still serves reads. The response then warns that clients
 /// may be unable to write.

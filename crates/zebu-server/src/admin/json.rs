@@ -1,4 +1,4 @@
-//! Writes JSON in the same format as the admin server of Java ZooKeeper.
+//! Writes JSON in the same format as Java ZooKeeper's admin server.
 //!
 //! Source: `JsonOutputter`, and `DefaultPrettyPrinter` of Jackson.
 
@@ -66,7 +66,7 @@ impl Json {
         Self::Object(fields.map(|(name, value)| (name.to_owned(), value)).into())
     }
 
-    /// Writes the value. `depth` is the number of objects that contain it.
+    /// Writes the value. `depth` is the number of enclosing objects.
     fn write(&self, depth: usize, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => f.write_str("null"),
@@ -115,8 +115,8 @@ fn write_text(text: &str, f: &mut Formatter<'_>) -> fmt::Result {
             '\t' => f.write_str("\\t"),
             '\u{8}' => f.write_str("\\b"),
             '\u{c}' => f.write_str("\\f"),
-            // Java ZooKeeper escapes only the control characters below U+0020. Also escape the others, because they
-            // have a special meaning in terminals or scripts.
+            // Java ZooKeeper escapes only control characters below U+0020. Escape the remaining ones too, because
+            // terminals or scripts give them a special meaning.
             c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => write!(f, "\\u{:04X}", u32::from(c)),
             c => f.write_char(c),
         }?;

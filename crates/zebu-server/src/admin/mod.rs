@@ -6,8 +6,8 @@
 //! | `/livez`, `/readyz`, `/startupz` | `health` |
 //! | `/console` and below | `console`, a page for browsers |
 //!
-//! The port is open before the data is loaded, so that probes can distinguish a server that is starting from one that
-//! hangs. The HTTP thread handles all requests, and starts other threads for long work.
+//! The port opens before the data is loaded, so that probes can distinguish a starting server from a hung one. The HTTP
+//! thread handles all requests, and spawns other threads for long-running work.
 
 use std::net::SocketAddr;
 use std::os::fd::RawFd;
@@ -50,8 +50,8 @@ pub(crate) struct AdminPort {
 struct Admin {
     config: config::Admin,
     address: SocketAddr,
-    /// Contents of the configuration file without passwords. As in Java ZooKeeper, only a standalone server provides
-    /// them.
+    /// Contents of the configuration file, with passwords hidden. As in Java ZooKeeper, available only on a standalone
+    /// server.
     file_text: Option<String>,
     /// Limits how often snapshots are requested.
     snapshots: RateLimit,
@@ -59,7 +59,7 @@ struct Admin {
     restores: RateLimit,
     /// Allows one restore at a time.
     restoring: Arc<Semaphore>,
-    /// Number of connections without TLS to a port that also accepts TLS.
+    /// Number of plain-text connections to a port that also accepts TLS.
     plain: Arc<Counter>,
     /// The server, after its data has been loaded.
     server: OnceLock<Arc<Shared>>,
@@ -138,7 +138,7 @@ fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     })
 }
 
-/// Returns the other ports of this server. The admin port is opened before them, and must not take one of them.
+/// Returns this server's other ports. The admin port is opened first, so it has to avoid them.
 fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     let metrics = [config.metrics.http, config.metrics.https].into_iter();
     let metrics = metrics.filter(|_| config.metrics.is_enabled);
@@ -290,8 +290,8 @@ impl Admin {
     }
 }
 
-/// Returns the part of a path that follows the path of the admin commands: the name of a command, or an empty string
-/// for the list of all commands.
+/// Returns the part of a path after the command URL prefix: a command name, or an empty string for the list of all
+/// commands.
 fn command_name<'p>(path: &'p str, command_url: &str) -> Option<&'p str> {
     let rest = path.strip_prefix(command_url)?;
     match rest.is_empty() {

@@ -72,7 +72,7 @@ impl AuditFile {
                 self.file = file;
                 self.bytes_max = FILE_BYTES_MAX;
             }
-            // If the file cannot be renamed, keep writing to it: a file that is too large is better than missing lines.
+            // If the rename fails, keep writing to the same file: an oversized file is better than lost lines.
             Err(error) => {
                 self.bytes_max = bytes + FILE_BYTES_MAX;
                 tracing::warn!(file = %self.path.display(), %error, "cannot rename the audit log; it continues in the same file");
@@ -82,8 +82,8 @@ impl AuditFile {
     }
 
     fn roll(&self) -> io::Result<File> {
-        // Remove the oldest file instead of replacing it in a rename. When a rename replaces a file, ext4 immediately
-        // writes the renamed file to disk, which delays the transaction log.
+        // Delete the oldest file instead of renaming over it. Renaming over a file makes ext4 flush the renamed file
+        // immediately, which delays the transaction log.
         match std::fs::remove_file(self.old(OLD_FILES_MAX)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}

@@ -1,7 +1,7 @@
 //! Passes client requests and their results from the node thread to the audit thread.
 //!
-//! The speed of the node thread limits how many writes a server can handle. The node thread therefore passes on the
-//! requests without examining them, and the audit thread does the rest of the work.
+//! The node thread is the bottleneck for write throughput. It therefore passes requests on without examining them, and
+//! leaves the rest to the audit thread.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,11 +16,11 @@ use super::lines::ServerEvent;
 use crate::clock;
 use crate::config::Audit;
 
-/// Size in bytes at which the queue is full, and the node thread has to wait for the audit thread. The audit thread
-/// needs only a tenth of the node thread's time for each request, and never waits for a disk.
+/// Queue capacity in bytes. When the queue is full, the node thread waits for the audit thread. The audit thread
+/// handles a request in a tenth of the node thread's time, and never waits for a disk.
 const WAITING_BYTES_MAX: usize = 64 << 20;
-/// After the audit thread has processed all entries, it sleeps for this long, or until many new entries have arrived.
-/// It is therefore woken rarely, but still writes each line soon.
+/// How long the audit thread sleeps after draining the queue, unless many new entries arrive. This keeps wakeups rare
+/// without delaying lines much.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Total size of new entries, in bytes, that ends the audit thread's pause early.
 const PAUSE_BYTES_MAX: usize = 1 << 20;
@@ -34,10 +34,10 @@ pub(crate) struct Journal {
 /// Consecutive entries of the journal.
 #[derive(Default)]
 pub(super) struct Entries {
-    /// The time that the audit log shows for these entries.
+    /// Timestamp shown in the audit log for these entries.
     pub(super) at: WallMillis,
-    /// Groups of client requests, each with the number of events in `events` that happened before the node handled the
-    /// group.
+    /// Batches of client requests. The number is the batch's position in `events`: how many events occurred before the
+    /// node handled the batch.
     pub(super) requests: Vec<(usize, ClientRequests)>,
     pub(super) events: Vec<Event>,
     changes: Vec<Change>,
@@ -55,13 +55,13 @@ pub(super) struct Event {
 }
 
 pub(super) enum Kind {
-    /// A transaction has been applied. Its changes are listed unless the request already shows them.
+    /// A transaction was applied. Its changes are listed only if they cannot be derived from the request.
     Applied(Applied),
     /// A request was refused without a transaction.
     Refused(Xid),
     /// An ephemeral node was deleted because its session has ended.
     EphemeralDeleted,
-    /// The server has lost its leader, and will never find out which of the requests in flight take effect.
+    /// The server lost its leader, so the outcome of the requests in flight is unknown.
     Forgotten,
     /// Something happened to the server itself.
     Server(ServerEvent),
@@ -164,7 +164,7 @@ impl Entries {
         self.changes.push(Change { op, path_end });
     }
 
-    /// Returns the operation and the path of each change that belongs to the event with the index `at`.
+    /// Returns the operation and path of each change in the event at index `at`.
     pub(super) fn changes_of(&self, at: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
         let start = at.checked_sub(1).map_or(0, |before| self.events[before].changes_end);
         (start..self.events[at].changes_end).map(|at| {
@@ -262,7 +262,7 @@ impl AuditLog {
         (!is_last).then_some(entries)
     }
 
-    /// Waits for a short time, so that more entries arrive and the audit thread can take all of them in one step.
+    /// Waits briefly to let entries accumulate, so that the audit thread can take them in one batch.
     pub(super) fn pause(&self) {
         let mut waiting = self.waiting.lock();
         self.wait(&mut waiting, PAUSE_BYTES_MAX, Some(Instant::now() + PAUSE));

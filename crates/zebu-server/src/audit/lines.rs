@@ -35,12 +35,12 @@ pub(super) struct Lines {
     account: String,
 }
 
-/// A client, as described in its lines of the audit log.
+/// A client, as it appears in the audit log.
 pub(super) struct Client {
     /// The fields `session`, `user` and `ip`.
     fields: Vec<u8>,
-    /// The last successful operation, and the part of its audit log line from the log level up to the path. This text
-    /// is cached, because clients often repeat an operation.
+    /// The client's last successful operation, and that operation's log line from the level up to the path. Cached
+    /// because clients often repeat an operation.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -76,7 +76,7 @@ impl Lines {
         self.time.set(at);
     }
 
-    /// Adds a line about a change that a client has made. `target` is the text that [`Target::write`] has written.
+    /// Adds a line for a successful change by a client. `target` is the output of [`Target::write`].
     pub(super) fn success(&mut self, client: &mut Client, operation: &'static str, target: &[u8]) {
         self.text.extend_from_slice(self.time.text());
         self.text.extend_from_slice(client.success(operation));
@@ -258,13 +258,13 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// Returns whether a value contains only printable ASCII characters, which need no escaping. This is the case for nearly
-/// all values, so the check handles eight bytes at a time.
+/// Returns whether a value is all printable ASCII and so needs no escaping. Nearly all values are, so the check
+/// processes eight bytes at a time.
 fn is_printable_ascii(value: &[u8]) -> bool {
     const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // For each byte that is not ASCII, is 0x7f, or is less than a space, one of the three numbers has the high bit of
-    // this byte set. Only such bytes can cause a carry into the next byte.
+    // If a byte is non-ASCII, 0x7f, or below a space, its high bit is set in at least one of the three terms. Only such
+    // bytes can carry into the next byte.
     let wrong_bits = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         word | word.wrapping_add(ONES) | word.wrapping_sub(ONES * u64::from(b' '))
@@ -288,7 +288,7 @@ mod tests {
 
     const SESSION: SessionId = SessionId(0x0100_006f_3d0a_0000);
 
-    /// Returns the line that `write` adds, without its time.
+    /// Returns the line that `write` adds, without its timestamp.
     fn line(write: impl FnOnce(&mut Lines)) -> String {
         let mut lines = Lines::new();
         lines.account = "root".into();

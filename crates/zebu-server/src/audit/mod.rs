@@ -1,8 +1,8 @@
 //! The audit log: one line for each change that a client of this server makes, in the format of Java ZooKeeper.
 //!
-//! The node thread puts requests and transactions into a [`Journal`]. The audit thread determines from them which client
-//! has made which change, and writes the lines. Another thread writes them to the file, so a slow disk never delays a
-//! client. If the disk is too slow for all lines, some are dropped, and their number is logged.
+//! The node thread puts requests and transactions into a [`Journal`]. The audit thread works out which client made
+//! which change, and formats the lines. Another thread writes the lines to the file, so a slow disk never delays a
+//! client. If the disk cannot keep up, lines are dropped and the count is logged.
 //!
 //! Source: `org.apache.zookeeper.audit`.
 
@@ -35,7 +35,7 @@ pub(crate) struct AuditThreads {
 }
 
 impl AuditThreads {
-    /// Starts the threads by calling `spawn` with the name and the work of each.
+    /// Starts the threads by passing each thread's name and body to `spawn`.
     ///
     /// # Errors
     /// If a thread cannot be started.
@@ -63,7 +63,7 @@ impl Drop for AuditThreads {
     fn drop(&mut self) {
         self.log.end();
         for thread in self.threads.drain(..) {
-            // Ignore a panic in the thread, because it has already stopped the server.
+            // Ignore a panic in the thread: the panic has already stopped the server.
             let _ = thread.join();
         }
     }
@@ -100,7 +100,7 @@ fn write(lines: &LineQueue, mut output: Output) {
     }
 }
 
-/// Writes to the audit log that a server could not start.
+/// Records a failed server start in the audit log.
 pub(crate) fn log_failed_start(config: &Audit) {
     if !config.enabled {
         return;

@@ -7,17 +7,16 @@ use super::lines::{ERROR, INFO};
 use super::time::TIME_BYTES;
 use crate::config::Audit;
 
-/// Minimum interval between two log messages about lines that are missing from the audit log.
+/// Minimum interval between log messages about lost audit lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Approximate number of bytes to write to the file in one call. Some file systems, such as ext4, are faster if more is
-/// written at once.
+/// Approximate number of bytes per write call. Some file systems, such as ext4, are faster with larger writes.
 const TEXT_BYTES: usize = 256 << 10;
 
 /// Writes the lines of the audit log.
 pub(super) struct Output {
     file: Option<AuditFile>,
-    /// Number of lines that are missing from the audit log and have not been reported yet.
+    /// Number of lost audit lines not yet reported.
     lost: u64,
     last_report: Option<Instant>,
 }
@@ -67,7 +66,7 @@ impl Output {
     }
 }
 
-/// Returns the length of the lines to write next: at least `TEXT_BYTES`, unless the text is shorter.
+/// Returns the length of the next batch of lines to write: at least `TEXT_BYTES`, unless the text is shorter.
 fn first_lines(text: &[u8]) -> usize {
     let mut rest = text.iter().skip(TEXT_BYTES);
     rest.position(|byte| *byte == b'\n')

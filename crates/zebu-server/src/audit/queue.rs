@@ -1,10 +1,10 @@
-//! The lines that wait to be written to the audit log.
+//! Queue of lines waiting to be written to the audit log.
 
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-/// Maximum length of the lines in the queue, in bytes. This is enough for more than 200,000 lines.
+/// Maximum total size of the queued lines, in bytes. This is enough for more than 200,000 lines.
 const WAITING_BYTES_MAX: usize = 32 << 20;
 /// An empty queue keeps at most this much memory, in bytes.
 const KEPT_BYTES_MAX: usize = 2 << 20;
@@ -25,9 +25,9 @@ struct Waiting {
     is_over: bool,
 }
 
-/// State of the queue at the time when its lines were taken.
+/// State of the queue at the moment its lines were taken.
 pub(super) struct Taken {
-    /// Number of lines that were dropped after the lines taken, because the queue was full.
+    /// Number of later lines that were dropped because the queue was full.
     pub(super) lost: u64,
     /// Whether the queue is closed, so that there will be no further lines.
     pub(super) is_last: bool,

@@ -1,9 +1,8 @@
 //! Determines which client requested each transaction, and writes the lines of the audit log.
 //!
-//! A transaction does not contain the client's identities, and a refused transaction does not contain the path either.
-//! The recorder therefore remembers the identities and the path of each write request until the server has applied the
-//! transaction with the same session and request number. This also works if the client has disconnected in the
-//! meantime.
+//! A transaction does not contain the client's identities, and a refused transaction also lacks the path. The recorder
+//! therefore keeps both for each write request until the server applies the transaction with the same session and xid.
+//! This works even if the client has disconnected in the meantime.
 
 use std::collections::HashMap;
 
@@ -16,13 +15,12 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// Time in milliseconds after which a session is forgotten if it has not sent another write. This also discards
-/// requests that never led to a transaction, because their connection was closed too early.
+/// How long a session is remembered after its last write, in milliseconds. Forgetting a session also discards requests
+/// that never became a transaction because the connection closed too early.
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If there are more sessions than this, a session is forgotten as soon as it has no requests in flight.
 const KEPT_SESSIONS_MAX: usize = 10_000;
-/// Length of the collected lines, in bytes, at which they are passed on even if some entries have not been examined
-/// yet.
+/// Buffered lines are passed on once they reach this many bytes, even if more entries remain to be processed.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// Records the changes that the clients of this server make.
@@ -116,7 +114,7 @@ impl Recorder {
         }
     }
 
-    /// Removes the first request of a session for which `is_it` returns `true`, and calls `write` to add its lines.
+    /// Removes a session's first request that matches `is_it`, and calls `write` to add the lines for that request.
     fn finish(
         &mut self,
         id: SessionId,
@@ -156,7 +154,7 @@ fn write_success<'a>(
     }
 }
 
-/// Adds a line about a change, unless it is a check operation of a multi, which Java ZooKeeper does not log either.
+/// Adds a line for a change. Skips check operations in a multi, as Java ZooKeeper does.
 fn write_change(lines: &mut Lines, client: &mut Client, op: OpCode, path: &[u8], mode: Option<CreateMode>) {
     if let Some(operation) = operation(op) {
         let mut target = Vec::new();
@@ -206,7 +204,7 @@ mod tests {
 
     const SESSION: SessionId = SessionId(7);
 
-    /// A client's request: its number, operation and record.
+    /// A client's request: its xid, operation and record.
     type Sent = (i32, OpCode, Vec<u8>);
 
     /// A recorder, and the journal that supplies its entries.

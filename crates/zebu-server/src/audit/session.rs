@@ -10,22 +10,21 @@ use zebu_proto::{CreateMode, Id, OpCode, RequestedAcl, SessionId, Xid};
 
 use super::lines::{Client, Target};
 
-/// While a session has no requests in flight, it keeps memory for at most this many requests and this many bytes of
-/// targets.
+/// A session with no requests in flight retains capacity for at most this many requests and this many target bytes.
 const KEPT_REQUESTS_MAX: usize = 256;
 const KEPT_TARGET_BYTES_MAX: usize = 16 << 10;
 
-/// A session and its write requests that have no known outcome yet.
+/// A session and its pending write requests.
 pub(super) struct Session {
     id: SessionId,
-    /// The client's identities when it sent its most recent request.
+    /// The client's identities as of its most recent request.
     ids: Arc<[Id]>,
     requests: VecDeque<Asked>,
     /// For each request, the part of its audit log line that names the node.
     targets: Vec<u8>,
     /// Range in `targets` that belongs to the most recently removed request. The bytes before it are no longer needed.
     target: Range<usize>,
-    /// The client, with the identities that it had when it sent the most recently removed request.
+    /// The client, with its identities as of the most recently removed request.
     client: Client,
 }
 
@@ -107,9 +106,9 @@ impl Session {
         });
     }
 
-    /// Removes the first request for which `is_it` returns `true`. Passes it to `write`, together with the client as it
-    /// was when it sent the request, and the part of the audit log line that names the node. Also removes all earlier
-    /// requests, because they will never be answered.
+    /// Removes the first request that matches `is_it`. Calls `write` with that request, the client as it was at the
+    /// time, and the part of the audit log line that names the node. Earlier requests are removed too, because they
+    /// will never be answered.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {

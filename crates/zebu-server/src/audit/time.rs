@@ -9,7 +9,7 @@ use zebu_proto::WallMillis;
 /// Length of the text, for example `2026-12-20 06:02:26,140`.
 pub(super) const TIME_BYTES: usize = 23;
 
-/// A time as text. The text is cached, because most lines have the same time as the previous line.
+/// A formatted timestamp. Cached because most lines have the same timestamp as the previous line.
 pub(super) struct TimeText {
     zone: TimeZone,
     at: WallMillis,
@@ -33,7 +33,7 @@ impl TimeText {
         let time = self
             .zone
             .to_datetime(Timestamp::from_millisecond(at.0).unwrap_or_default());
-        // The text always fits, because `Timestamp` has no years with more than four digits.
+        // The text always fits, because a `Timestamp` year has at most four digits.
         let _ = write!(&mut self.text[..], "{}", time.strftime("%Y-%m-%d %H:%M:%S,%3f"));
     }
 

@@ -1,6 +1,6 @@
 //! One-line descriptions of all keys that have an effect, for `zebu check-config` and the reference page.
 //!
-//! They are separate from the table of keys, so that `zebu serve` does not depend on them.
+//! The descriptions are kept out of the key table, so that `zebu serve` does not depend on them.
 
 use super::table::Key;
 use super::value::Set;
@@ -9,7 +9,7 @@ use super::value::Set;
 struct About {
     name: &'static str,
     meaning: &'static str,
-    /// Unit of the values, if the parser for the key does not determine the unit.
+    /// Unit of the key's values, unless the key's parser already implies one.
     unit: &'static str,
 }
 

@@ -19,8 +19,8 @@ pub struct Admin {
     pub force_https: bool,
     /// Whether clients that use TLS must present a certificate (`admin.needClientAuth`).
     pub need_client_auth: bool,
-    /// Minimum time between two restores in milliseconds, and between two snapshots in microseconds
-    /// (`admin.rateLimiterIntervalInMS`). Java ZooKeeper uses these two units too.
+    /// Minimum time between restores (in milliseconds) and between snapshots (in microseconds), from
+    /// `admin.rateLimiterIntervalInMS`. The mismatched units come from Java ZooKeeper.
     pub rate_limit_interval: u32,
     /// Whether clients can request snapshots (`admin.snapshot.enabled`).
     pub snapshot_enabled: bool,

@@ -21,7 +21,7 @@ impl Set {
             Err(allowed) => allowed,
         };
         let is_strict = setting.row.is_read_from_file_only() || matches!(self, Self::Text { .. } | Self::Switch(_));
-        // An invalid setting for metrics must not prevent the start, because clients do not need metrics.
+        // An invalid metrics setting must not prevent startup, because clients do not need metrics.
         if is_strict && !setting.row.name.starts_with("metricsProvider.") {
             return Err(setting.refuse(allowed));
         }

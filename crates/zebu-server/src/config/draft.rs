@@ -41,7 +41,7 @@ pub(super) struct Draft {
     pub(super) fips_mode: Option<bool>,
     /// Line number of each key in the dynamic configuration file.
     pub(super) dynamic_lines: BTreeMap<String, u32>,
-    /// File in the data directory that contains the saved list of servers; `None` if this list is not used.
+    /// File in the data directory with the saved list of servers; `None` if no saved list is in use.
     pub(super) kept_list: Option<PathBuf>,
     pub(super) observing: ObservingDraft,
     /// Unknown items in the list of allowed four-letter commands.
@@ -77,7 +77,7 @@ impl Draft {
         }
     }
 
-    /// Sorts the notices. Those about `zoo.cfg` come last, in the order of its lines.
+    /// Sorts the notices. Notices about `zoo.cfg` come last, in line order.
     pub(super) fn sort_notices(&mut self) {
         let file = self.config.file.as_ref();
         self.notices.sort_by_key(|notice| match &notice.place {
@@ -90,8 +90,8 @@ impl Draft {
         (self.config.four_letter_words, self.strange_words) = FourLetterWords::from_list(list);
     }
 
-    /// Returns an error for a missing key. If the file contains an unknown key with a similar name, the error suggests
-    /// that this key was meant.
+    /// Returns an error for a missing key. If the file contains an unknown key with a similar name, the error points it
+    /// out as a likely typo.
     pub(super) fn missing(&self, key: &'static str, why: &'static str) -> ConfigError {
         let misspelt = self.notices.iter().find_map(|notice| match &notice.kind {
             NoticeKind::Unknown {

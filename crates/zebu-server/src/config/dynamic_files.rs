@@ -9,9 +9,9 @@
 //! Each file is written under a temporary name, synced and renamed. Then the directory is synced. `zoo.cfg` may contain
 //! passwords, so its backup and its new version have the owner and the permissions of the original.
 //!
-//! The lists never contain addresses for TLS clients: Java servers refuse a `server.N` line with a second semicolon.
-//! When the list moves out of `zoo.cfg`, the server writes its own address for TLS clients there as `secureClientPort`
-//! and `secureClientPortAddress`.
+//! The member lists never contain TLS client addresses, because Java servers reject a `server.N` line with a second
+//! semicolon. When the list moves out of `zoo.cfg`, the server keeps its own TLS client address in `zoo.cfg` as
+//! `secureClientPort` and `secureClientPortAddress`.
 //!
 //! A server may lack permission to write next to its `zoo.cfg`, for example if the file is mounted into a container.
 //! Java ZooKeeper then logs an error and uses the old list after the next start, which can split an ensemble into two.
@@ -36,10 +36,10 @@ use super::replace::{beside, remove, replace};
 use super::server::Config;
 use super::text::{Text, editable};
 
-/// Key in the `.kept` file. Its value is a copy of the list of members in `zoo.cfg`, which the saved list replaces.
+/// Key in the `.kept` file. Its value is a copy of the `zoo.cfg` member list that the saved list supersedes.
 pub(super) const REPLACED: &str = "replaced";
 
-/// Returns the path of a file in the data directory that is named like the configuration file, with `suffix` appended.
+/// Returns a path in the data directory: the configuration file's name with `suffix` appended.
 fn in_data_dir(config_file: &Path, data_dir: &Path, suffix: &str) -> PathBuf {
     beside(&data_dir.join(config_file.file_name().unwrap_or_default()), suffix)
 }
@@ -70,8 +70,8 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
             result => result?,
         }
     }
-    // Write the proposed list again, even if it was just read from the same file. The previous process may have been
-    // interrupted before the file was synced to disk, and everything that is logged from now on relies on this list.
+    // Rewrite the proposed list even if it was just read from this file. The previous process may have died before
+    // syncing the file, and everything logged from now on depends on the list.
     match &ensemble.last_seen {
         Some(last_seen) => write_next(config_file, &config.data_dir, last_seen),
         None => Ok(()),
@@ -90,7 +90,7 @@ fn back_up(config_file: &Path) -> io::Result<()> {
     replace(&beside(config_file, ".bak"), &fs::read(config_file)?, Some(config_file))
 }
 
-/// Saves the list of members that was proposed last.
+/// Saves the most recently proposed member list.
 ///
 /// # Errors
 /// If the file cannot be written.
@@ -103,8 +103,7 @@ pub(crate) fn write_next(config_file: &Path, data_dir: &Path, config: &QuorumCon
     }
 }
 
-/// Deletes the saved list of proposed members once the proposal has been committed or replaced. The deletion is synced
-/// to disk.
+/// Deletes the proposed member list once the proposal is committed or superseded. The deletion is synced to disk.
 ///
 /// # Errors
 /// If an existing file cannot be removed.
@@ -137,12 +136,12 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the copy of the list from `zoo.cfg` that is stored in the file `kept`; `None` if the saved list in this file
-/// has a different version.
+/// Returns the copy of the `zoo.cfg` member list stored in the file `kept`; `None` if the file's saved list does not
+/// have this `version`.
 ///
-/// If an operator edits the list in `zoo.cfg` while the ensemble is running, a restarted member receives the old list
-/// from the other members again, with the same version. This old list does not replace the edited list, which takes
-/// effect as soon as no running member uses the old one.
+/// An operator may edit the list in `zoo.cfg` while the ensemble is running. A restarted member then receives the old
+/// list from its peers, with the same version. The old list must not supersede the edit, which takes effect once no
+/// running member uses the old list.
 fn replaced_by(kept: &Path, version: ConfigVersion) -> Option<String> {
     let (text, _) = properties::decode(fs::read(kept).ok()?);
     let pairs = properties::parse(&text).ok()?;
@@ -188,8 +187,7 @@ pub(super) fn sorted_lines(config: &QuorumConfig) -> String {
     lines.join("\n")
 }
 
-/// A list of members that has been moved from `zoo.cfg` to a separate file, with the information that is needed to
-/// update `zoo.cfg`.
+/// A member list that was moved from `zoo.cfg` to a separate file, with the details needed to update `zoo.cfg`.
 struct Moved<'a> {
     /// Path of the new file that contains the list of members.
     list: &'a Path,
@@ -197,13 +195,13 @@ struct Moved<'a> {
     has_client_port: bool,
     /// The file from which this server read the list of members when it started; `None` if the list was in `zoo.cfg`.
     listed_in: Option<&'a Path>,
-    /// This server's address for TLS clients in the list from which it started.
+    /// This server's TLS client address, from the member list it started with.
     secure_client: Option<&'a HostPort>,
 }
 
 impl Moved<'_> {
-    /// Removes the list of members from `zoo.cfg`, as well as the client addresses that this list contains, and adds
-    /// the path of the new file. All other lines are unchanged.
+    /// Removes the member list from `zoo.cfg`, along with any client addresses that the list already specifies, and
+    /// adds the path of the new file. All other lines are unchanged.
     ///
     /// Java ZooKeeper removes all keys that begin with `clientPort`, including `clientPortListenBacklog`.
     fn edit(&self, bytes: &[u8]) -> Result<Vec<u8>, BadEscape> {
@@ -390,8 +388,7 @@ mod tests {
         assert!(read("").ends_with("zoo.cfg.dynamic.1b\n"));
     }
 
-    /// The lists that servers exchange contain no addresses for TLS clients, because Java servers refuse such
-    /// addresses.
+    /// The member lists that servers exchange omit TLS client addresses, because Java servers reject them.
     #[test]
     fn port_for_tls_clients_is_the_same_after_the_list_has_moved() {
         let at = |host: Option<[u8; 4]>, port| {
@@ -511,11 +508,11 @@ mod tests {
         }
         assert_eq!(version(start(old)), 0x1a, "the edit was taken back");
 
-        // A later change of the members replaces the edited list.
+        // A later membership change replaces the edited list.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // `zoo.cfg` is edited to contain the list that the members use. Both lists are now equal, so the saved list
-        // remains in force.
+        // Edit `zoo.cfg` to match the list the members are using. The two lists are now equal, so the saved list stays
+        // in effect.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

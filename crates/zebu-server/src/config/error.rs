@@ -68,8 +68,8 @@ pub enum ConfigError {
         /// Why the key is required.
         why: &'static str,
     },
-    /// Java ZooKeeper decodes the name of this directory differently, and would use another directory. Both directories
-    /// contain data, so zebu cannot tell which to use.
+    /// Java ZooKeeper decodes this directory name differently and would use another directory. Both directories contain
+    /// data, so the choice is ambiguous.
     #[error(
         "{place}: {key} can mean {} or, as Java ZooKeeper reads it, {}, and both contain data; move away the one \
          that the server has not used until now",
@@ -110,7 +110,7 @@ pub enum ConfigError {
         /// The error in the list.
         why: String,
     },
-    /// The list of ensemble members does not contain the number of this server.
+    /// The member list does not contain this server's id.
     #[error(
         "{}: this server is number {sid}, but the list in {} has the servers {members}: it has left the ensemble or \
          has not joined it yet, or its number is wrong; to join, it needs a line server.{sid}",
@@ -127,7 +127,7 @@ pub enum ConfigError {
         /// The numbers of the servers in the list.
         members: String,
     },
-    /// The file `myid` does not contain a valid server number.
+    /// The file `myid` does not contain a valid server id.
     #[error("{}: {content:?} is not a server id; allowed: one whole number, 1 to 255", OneLine(path.display()))]
     MyId {
         /// Path of `myid`.
@@ -158,7 +158,7 @@ pub enum ConfigError {
     },
 }
 
-/// Returns advice for a file that cannot be read, as the end of a sentence.
+/// Returns advice to append to the error message for an unreadable file.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "; let the user of the server read it",

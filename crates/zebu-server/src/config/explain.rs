@@ -1,7 +1,7 @@
 //! Explains each setting of a configuration, for `zebu check-config`.
 //!
-//! The configuration is loaded by the same code as in [`Config::load`]. This module only combines the results of that
-//! code: for each setting, the value that the server uses, and the notices.
+//! The configuration is loaded by the same code as in [`Config::load`]. This module only collects the results: each
+//! setting's effective value and notices.
 
 use std::path::Path;
 
@@ -28,10 +28,9 @@ pub struct Explanation {
     pub settings: Vec<ExplainedSetting>,
     /// Notices that do not belong to a single setting.
     pub notices: Vec<Notice>,
-    /// One sentence for each default value in use that differs from the default in Java ZooKeeper.
+    /// One sentence for each default in use that differs from Java ZooKeeper's.
     pub defaults_of_java: Vec<String>,
-    /// The reasons why a server would not start: all settings with invalid values or, if there are none, the first
-    /// error of another kind.
+    /// Why a server would fail to start: every invalid value or, if all values are valid, the first other error.
     pub errors: Vec<ConfigError>,
     /// The configuration, if there are no errors.
     pub config: Option<Config>,
@@ -140,8 +139,8 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
         Some(_) if !has_effect => SettingState::Overridden,
         // The ensemble has changed since `zoo.cfg` was written, so the server uses its saved list of servers.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
-        // An unsupported setting is in force if zebu already behaves as its value requires. For other values, a notice
-        // is added later, which changes the state to `Ignored`.
+        // An unsupported setting counts as in force if zebu already behaves the way its value asks. Any other value
+        // gets a notice later, which changes the state to `Ignored`.
         Some(Meaning::Used(_) | Meaning::Membership | Meaning::NotYet { .. }) => SettingState::InForce,
         Some(Meaning::Nothing { .. } | Meaning::DeadSpelling(_)) | None => SettingState::Ignored,
     };
@@ -191,8 +190,7 @@ fn meaning(row: &Key, spelled: &str) -> Option<String> {
     })
 }
 
-/// Returns the value of a `server.N` line in the format in which servers exchange it, and marks the line of this
-/// server.
+/// Returns the value of a `server.N` line in the format that servers exchange. This server's own line is marked.
 fn member(draft: &Draft, key: &str) -> Option<String> {
     let sid = Sid(key.strip_prefix("server.")?.parse().ok()?);
     let member = draft.config.ensemble.membership.members.get(&sid)?;
@@ -216,7 +214,7 @@ fn on_java(row: &Key, written: &Written) -> Option<String> {
     }
 }
 
-/// Returns the explanation of the server's number, which is read from the file `myid`.
+/// Returns the explanation of the server id, which is read from the file `myid`.
 fn own_number(draft: &Draft) -> Option<ExplainedSetting> {
     let sid = draft.config.server_id?.to_string();
     Some(ExplainedSetting {
@@ -262,7 +260,7 @@ fn separate_list(draft: &Draft) -> Vec<ExplainedSetting> {
     pairs.into_iter().filter_map(line).collect()
 }
 
-/// Adds each notice to the setting that it is about. Returns the notices that do not belong to a single setting.
+/// Attaches each notice to its setting. Returns the notices that do not belong to any one setting.
 fn attach(settings: &mut [ExplainedSetting], notices: Vec<Notice>) -> Vec<Notice> {
     let mut others = Vec::new();
     for notice in notices {
@@ -301,8 +299,8 @@ fn refuse(settings: &mut [ExplainedSetting], errors: &[ConfigError]) {
     }
 }
 
-/// Finds the setting that a notice or an error is about. `key` is the key as written, or its name in the table of keys.
-/// If `place` contains the key several times, returns the last setting, which takes effect.
+/// Finds the setting that a notice or error refers to. `key` is the key as written, or its name in the key table. If
+/// `place` sets the key more than once, returns the last occurrence, since that one takes effect.
 fn find<'s>(settings: &'s mut [ExplainedSetting], place: &Place, key: &str) -> Option<&'s mut ExplainedSetting> {
     let written = one_line(key);
     let name = row_of(key).map(|row| row.name);
@@ -330,7 +328,7 @@ fn row_of(written: &str) -> Option<&'static Key> {
     }
 }
 
-/// Returns one sentence for each default value in use that differs from the default in Java ZooKeeper.
+/// Returns one sentence for each default in use that differs from Java ZooKeeper's.
 fn defaults_of_java(config: &Config, settings: &Settings) -> Vec<String> {
     let in_force = DEFAULTS_OF_JAVA.iter().filter(|default| {
         let is_used = !default.is_of_ensemble || config.is_distributed();
@@ -345,8 +343,7 @@ fn defaults_of_java(config: &Config, settings: &Settings) -> Vec<String> {
     in_force.map(sentence).collect()
 }
 
-/// Returns the position of a setting in the explanation, which depends on its source. The order is: `zoo.cfg`, other
-/// files, environment variables, arguments.
+/// Returns a setting's sort order, based on its source: `zoo.cfg`, other files, environment variables, then arguments.
 fn rank(place: &Place, config_file: Option<&Path>) -> u8 {
     match place {
         Place::File { path, .. } if Some(path.as_path()) == config_file => 0,

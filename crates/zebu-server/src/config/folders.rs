@@ -1,7 +1,7 @@
 //! Data directories: detects names that look like mistakes, and directories that are configured under two paths.
 //!
-//! Java creates a directory even if its name is mistyped. A zebu server that replaces the Java server must find the
-//! data there, so it uses the name as written. A notice then explains what is unusual about the name.
+//! Java creates a directory even if its name has a typo. zebu must find the data there when it replaces a Java server,
+//! so it uses the name as written and adds a notice about what looks wrong.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -15,7 +15,7 @@ use super::text::TextFile;
 /// Subdirectory of a data directory that contains the snapshots and logs.
 const DATA: &str = "version-2";
 
-/// Returns the directory that a setting specifies. `file` is the configuration file, if it contains the setting.
+/// Returns the directory that a setting specifies. `file` is the configuration file, if the setting came from there.
 pub(super) fn find(
     setting: &Setting,
     file: Option<&TextFile>,
@@ -86,8 +86,7 @@ fn strangeness(value: &str, written: Option<&str>) -> Option<&'static str> {
     }
 }
 
-/// Returns whether a value has lost a backslash, because the parser treats backslashes as escape characters: `C:\data`
-/// is read as `C:data`.
+/// Returns whether the parser dropped a backslash by treating it as an escape character: `C:\data` is read as `C:data`.
 fn loses_backslashes(written: &str) -> bool {
     let mut chars = written.chars();
     while let Some(c) = chars.next() {
@@ -99,9 +98,9 @@ fn loses_backslashes(written: &str) -> bool {
     false
 }
 
-/// Returns the directory that a Java server would have used instead of `path`, if that directory exists and contains
-/// data. Java decodes each byte of the name as an ISO 8859-1 character, which gives the name `on_java`. If the locale
-/// does not support these characters, as in many containers, Java replaces each of them with a question mark.
+/// Returns the directory a Java server would have used instead of `path`, if it exists and contains data. Java decodes
+/// the name as ISO 8859-1, which yields `on_java`. Characters that the locale does not support become question marks,
+/// which is common in containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];
@@ -114,8 +113,8 @@ fn has(directory: &Path, name: &str) -> bool {
     directory.join(name).exists()
 }
 
-/// If the data directory and the log directory are the same directory under different paths, uses the same path for
-/// both. Otherwise, the server would treat them as two directories, and would find unexpected files in each.
+/// If the data and log directories are two paths to the same directory, uses one path for both. Otherwise, the server
+/// would treat them as separate and find unexpected files in each.
 pub(super) fn unite(config: &mut Config) {
     let data = |directory: &Path| resolved(&directory.join(DATA));
     if resolved(&config.data_dir) == resolved(&config.data_log_dir)

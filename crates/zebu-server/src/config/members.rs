@@ -1,4 +1,4 @@
-//! Reads and checks the list of ensemble members and the number of this server.
+//! Reads and checks the member list and this server's id.
 
 use std::fs::File;
 use std::io::Read;
@@ -20,10 +20,10 @@ use super::table::Meaning;
 use super::text::{Text, TextFile};
 
 impl Ensemble {
-    /// Returns the address for TLS clients in the `server.N` line of this server.
+    /// Returns the TLS client address from this server's `server.N` line.
     ///
-    /// Uses the list in `zoo.cfg`, even if a saved list has replaced it. Saved lists never contain addresses for TLS
-    /// clients, and a membership change does not move the port for TLS clients.
+    /// Uses the list in `zoo.cfg`, even if a saved list has superseded it. Saved lists never contain TLS client
+    /// addresses, and membership changes do not move the TLS client port.
     pub(super) fn secure_client_of(&self, sid: Sid) -> Option<&HostPort> {
         self.listed.members.get(&sid)?.secure_client.as_ref()
     }
@@ -112,8 +112,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Reads the number of this server from `myid`. If the server's line in the list of members contains a client port,
-    /// this port is used.
+    /// Reads this server's id from `myid`. If the server's line in the member list has a client port, uses that port.
     ///
     /// Source: `QuorumPeerConfig.setupMyId`, `setupClientPort`.
     pub(super) fn finish_server_id(&mut self, settings: &Settings) -> Result<(), ConfigError> {
@@ -139,7 +138,7 @@ impl Draft {
             };
             let listen = line.listen(client)?;
             match self.config.client.filter(|configured| contradict(*configured, listen)) {
-                // A membership change has moved the port, but the server could not remove the old one from `zoo.cfg`.
+                // A membership change moved the port, but the server could not remove the old port from `zoo.cfg`.
                 Some(configured) if self.kept_list.is_some() => self.report_moved_port(settings, configured, listen),
                 Some(configured) => return Err(line.refuse(configured, "clientPort")),
                 None => {}
@@ -163,8 +162,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Adds a notice for each client port setting in `zoo.cfg` that is outdated, because a membership change has moved
-    /// the port to the address `used`.
+    /// Adds a notice for each client port setting in `zoo.cfg` that became outdated when a membership change moved the
+    /// port to `used`.
     fn report_moved_port(&mut self, settings: &Settings, configured: Listen, used: Listen) {
         for (key, has_moved) in [
             ("clientPort", configured.port != used.port),
@@ -197,9 +196,8 @@ impl Draft {
         }
     }
 
-    /// Checks that the configuration contains all settings that a server of this kind needs, either a standalone server
-    /// or a member of an ensemble. An ensemble member without a client port gets a port that only clients on the same
-    /// machine can use.
+    /// Checks that the configuration has all the settings required for a standalone server or an ensemble member,
+    /// whichever applies. A member without a client port gets one that only local clients can reach.
     ///
     /// Source: `QuorumPeerConfig.checkValidity`, `QuorumPeer.start`, `SessionTrackerImpl`.
     pub(super) fn check_ensemble(&mut self, settings: &Settings) -> Result<(), ConfigError> {
@@ -227,9 +225,8 @@ impl Draft {
             }
         }
         let sid = self.own_id()?;
-        // A session id begins with the number of the server, and an ephemeral node stores this id as its owner. If TTL
-        // nodes are enabled, an owner field that begins with the byte 255 marks a TTL node, so no server may have the
-        // number 255.
+        // No server may have id 255 if TTL nodes are enabled. An ephemeral node's owner field holds a session id, which
+        // begins with the server id, and a leading byte of 255 marks a TTL node.
         if config.znodes.extended_types && sid > Sid(254) {
             return Err(beside(
                 settings,
@@ -258,7 +255,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Returns the number of this server. Returns an error if the list of members does not contain this number.
+    /// Returns this server's id, or an error if the member list does not contain it.
     fn own_id(&self) -> Result<Sid, ConfigError> {
         let members = &self.config.ensemble.membership.members;
         let Some(sid) = self.config.server_id else {
@@ -295,7 +292,7 @@ impl Draft {
         strange.unwrap_or_else(|| ConfigError::Missing {
             path: self.config.data_dir.clone(),
             key: "myid",
-            // A container engine creates a directory if the file that it should mount does not exist.
+            // Container engines create a directory when asked to mount a file that does not exist.
             why: match self.config.data_dir.join("myid").is_dir() {
                 true => "it is a directory, but must be a file with the number N of this server's line server.N",
                 false => "create this file with the number N of this server's line server.N",
@@ -314,7 +311,8 @@ impl Draft {
         }
     }
 
-    /// Returns the file and line that set a key in the list of `zoo.cfg`, which a saved list may have replaced.
+    /// Returns the file and line that set a key in the `zoo.cfg` member list, even if a saved list has superseded that
+    /// list.
     pub(super) fn listed_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.config.ensemble.dynamic_config_file {
             Some(path) => Place::File {
@@ -348,9 +346,9 @@ fn add_line(membership: &mut QuorumConfig, key: &str, value: &str, several_addre
     membership.add(key, &without_empty_parts(value))
 }
 
-/// Removes empty parts from a `server.N` line, as Java does. Such parts result from templates with empty variables:
-/// `a:1:2:` contains no role, `a:1:2;2181:` is the same as `a:1:2;2181`, and `a:1:2;:2181` contains no client host, so the
-/// client port is open only on the loopback address.
+/// Removes empty parts from a `server.N` line, as Java does. They come from templates with empty variables. `a:1:2:`
+/// has no role, and `a:1:2;2181:` is the same as `a:1:2;2181`. `a:1:2;:2181` has no client host, so the client port
+/// listens only on the loopback address.
 ///
 /// Source: `ConfigUtils.getHostAndPort`.
 fn without_empty_parts(line: &str) -> String {
@@ -359,7 +357,7 @@ fn without_empty_parts(line: &str) -> String {
     let servers: Vec<_> = servers.split('|').map(|server| server.trim_end_matches(':')).collect();
     let clients = clients.split(';').map(|client| {
         let without_end = client.trim_end_matches(':');
-        // Java refuses an IPv6 address without a port after the colon, and an address of nothing but colons.
+        // Java rejects an IPv6 address with no port after the colon, and an address made up only of colons.
         let client = match client.starts_with('[') || without_end.is_empty() {
             true => client,
             false => without_end,
@@ -438,8 +436,8 @@ fn version_of(path: &Path) -> ConfigVersion {
     version.and_then(ConfigVersion::parse).unwrap_or_default()
 }
 
-/// Reads the number in the first line of `myid`. Returns `None` if the file does not exist. The file of a standalone
-/// server may contain a negative number, which does not count as an id: some installations write -1.
+/// Reads the server id from the first line of `myid`. Returns `None` if the file does not exist. On a standalone
+/// server, a negative number is accepted and means no id, because some installations write -1.
 fn read_my_id(data_dir: &Path, is_alone: bool) -> Result<Option<Sid>, ConfigError> {
     /// Maximum number of bytes to read from `myid`. This is enough for every valid number in every encoding.
     const BYTES_MAX: u64 = 64;
@@ -474,7 +472,7 @@ struct OwnLine<'a> {
 }
 
 impl OwnLine<'_> {
-    /// Resolves a client address that this server's `server.N` line contains.
+    /// Resolves a client address from this server's `server.N` line.
     fn listen(&self, own: &HostPort) -> Result<Listen, ConfigError> {
         let address = resolve(&own.host).map_err(|source| ConfigError::Address {
             place: self.place.clone(),
@@ -499,8 +497,8 @@ impl OwnLine<'_> {
     }
 }
 
-/// Returns whether the client address in this server's `server.N` line contradicts the configured one: the ports
-/// differ, or the configured address belongs to a specific network interface and the other address does not match it.
+/// Returns whether the client address in this server's `server.N` line conflicts with the configured address. They
+/// conflict if the ports differ, or if the configuration names a specific interface and the line does not match it.
 fn contradict(configured: Listen, own: Listen) -> bool {
     let interface = configured.host.filter(|host| !host.is_unspecified());
     configured.port != own.port || (interface.is_some() && interface != own.host)

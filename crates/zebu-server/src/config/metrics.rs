@@ -1,4 +1,4 @@
-//! Settings for the ports at which Prometheus reads metrics: `metricsProvider.*`.
+//! Settings for the ports that Prometheus scrapes: `metricsProvider.*`.
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, TlsSettings};
 
@@ -17,8 +17,8 @@ pub struct Metrics {
     pub https: Option<Listen>,
     /// Keys and certificates for `https` (`metricsProvider.ssl.*`).
     pub tls: TlsSettings,
-    /// Whether to report the memory, threads and open files of the process. Their metrics have the names that alert
-    /// rules for Java processes use (`metricsProvider.exportJvmInfo`).
+    /// Whether to report the process's memory, threads and open files (`metricsProvider.exportJvmInfo`). These metrics
+    /// use the names that alert rules for Java processes expect.
     pub process: bool,
     /// ZooKeeper release whose metric names are used (`metricsProvider.names`, which exists only in zebu).
     pub names: MetricNames,

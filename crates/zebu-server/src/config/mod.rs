@@ -1,11 +1,11 @@
 //! The server's configuration: `zoo.cfg`, system properties and defaults.
 //!
-//! A `zoo.cfg` for a Java server has the same meaning for zebu. A line in `zoo.cfg` overrides a system property, which
-//! overrides the default. Java has the same order, because it turns unknown lines into system properties that replace
-//! those given with `-D`. System properties come from `-D`, and from the variables and shell files that Java's start
-//! scripts read ([`SystemProperties`]).
+//! A `zoo.cfg` written for a Java server means the same to zebu. A line in `zoo.cfg` overrides a system property, which
+//! overrides the default. Java has the same precedence, because it turns unknown lines into system properties that
+//! replace any set with `-D`. System properties come from `-D`, and from the variables and shell files that Java's
+//! start scripts read ([`SystemProperties`]).
 //!
-//! * An unknown key never prevents the start. It causes a [`Notice`] with its line and the most similar known key.
+//! * An unknown key never prevents startup. It produces a [`Notice`] with the line and the closest known key.
 //! * An invalid value is a [`ConfigError`] if it also prevents a Java server from starting. This applies to the keys
 //!   that Java parses while it reads the file. For all other keys, Java uses the default; zebu does the same and adds a
 //!   notice.
@@ -19,8 +19,8 @@
 //! * Ten four-letter commands are allowed by default instead of one, because they change nothing
 //!   ([`FourLetterWords::harmless`]).
 //! * Properties without the prefix `zookeeper.`, such as `jute.maxbuffer`, can also be set in the file. Java ignores
-//!   such lines, so the property overrides the line. 18 spellings that appear only in Java's documentation are
-//!   accepted.
+//!   such lines, so the property takes precedence if both are set. zebu also accepts 18 spellings that appear only in
+//!   Java's documentation.
 //! * `autopurge.purgeInterval` may have a unit, as in Java ZooKeeper 3.10, and does not overflow.
 //! * A standalone server without a client port is refused; Java starts a server that no client can reach. If a member
 //!   of an ensemble has no client port, zebu opens a free port on the loopback address; Java opens none.

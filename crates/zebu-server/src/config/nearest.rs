@@ -4,9 +4,8 @@
 /// square of the length. No known key has more than 60 characters.
 const NAME_CHARS_MAX: usize = 80;
 
-/// Returns the candidate with the smallest edit distance to `name`, or the first of several such candidates. Returns
-/// `None` if the distance exceeds two fifths of the length. Letter case is ignored, and swapping two adjacent letters
-/// counts as one edit.
+/// Returns the candidate with the smallest edit distance to `name`; the first one wins a tie. Returns `None` if the
+/// distance exceeds two fifths of the length. Case is ignored, and swapping two adjacent letters counts as one edit.
 pub(super) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name: Vec<char> = name.chars().take(NAME_CHARS_MAX + 1).map(lower).collect();
     if name.len() > NAME_CHARS_MAX {

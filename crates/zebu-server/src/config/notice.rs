@@ -154,8 +154,8 @@ pub enum NoticeKind {
         /// Description of the allowed values.
         allowed: String,
     },
-    /// The setting has two allowed values, but contains something else. Java compares it with only one of the allowed
-    /// values, and treats everything else like the other allowed value.
+    /// The value is neither of the setting's two allowed values. Java tests for only one of them, and treats anything
+    /// else as the other.
     ReadAs {
         /// The key.
         key: &'static str,
@@ -163,7 +163,7 @@ pub enum NoticeKind {
         value: String,
         /// The allowed value that the server uses instead.
         used: &'static str,
-        /// The allowed value with which Java compares the setting.
+        /// The allowed value that Java tests for.
         word: &'static str,
     },
     /// A path is relative. Because it does not begin with `./`, this may be unintended.
@@ -180,8 +180,8 @@ pub enum NoticeKind {
         /// Why the name is probably a mistake.
         why: &'static str,
     },
-    /// Java ZooKeeper decodes the configuration file differently, and has therefore created a data directory with a
-    /// different name. That directory contains the data, so zebu uses it.
+    /// Java ZooKeeper decodes the configuration file differently, so it created the data directory under a different
+    /// name. zebu uses that directory, because it holds the data.
     DirectoryOfJava {
         /// The key.
         key: &'static str,
@@ -212,8 +212,8 @@ pub enum NoticeKind {
         /// The role that the server uses.
         used: &'static str,
     },
-    /// The data directory contains a saved list of ensemble members. The server saved it there after a membership
-    /// change, because it could not write to the directory of `zoo.cfg`.
+    /// The data directory contains a saved member list. The server put it there after a membership change, because the
+    /// directory of `zoo.cfg` was not writable.
     KeptList {
         /// Whether the saved list is used. It is ignored if the list in `zoo.cfg` has been edited after the membership
         /// change.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use tracing::level_filters::LevelFilter;
 
-/// Settings for the server's log. The log is written by the program in which the server runs.
+/// Settings for the server's log, which is written by the program that hosts the server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Log {
     /// Format of the lines (`log.format`).
@@ -29,7 +29,7 @@ pub enum LogFormat {
 pub struct Spans {
     /// URL to which spans are sent: `otlp.endpoint` followed by `/v1/traces`. `None` if spans are not exported.
     pub endpoint: Option<String>,
-    /// One out of this many writes is exported (`otlp.sampleRate`). Slow requests are always exported.
+    /// Sampling rate: one write in N is exported (`otlp.sampleRate`). Slow requests are always exported.
     pub sample_rate: u32,
 }
 

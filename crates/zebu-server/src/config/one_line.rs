@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Display, Write};
 
-/// Displays a value with its invisible characters escaped, so that text from a file or an environment variable cannot
-/// forge log lines, and users can see what is wrong with it.
+/// Displays a value with invisible characters escaped. This lets users see what is wrong with the value, and keeps text
+/// from files or environment variables from forging log lines.
 pub(super) struct OneLine<T>(pub(super) T);
 
 impl<T: Display> Display for OneLine<T> {

@@ -180,7 +180,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Checks that the two ports for clients are not the same.
+    /// Checks that the two client ports are different.
     fn check_client_ports(&self, settings: &Settings) -> Result<(), ConfigError> {
         let (Some(plain), Some(secure)) = (self.config.client, self.config.secure_client) else {
             return Ok(());

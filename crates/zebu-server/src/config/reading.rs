@@ -20,8 +20,8 @@ use super::text::TextFile;
 impl Config {
     /// Loads and checks the configuration from `properties` and, if given, the file `path`.
     ///
-    /// The notices are for the operator, one line each, in the order of the file. The file can be up to 1 MiB long. A
-    /// host name in `clientPortAddress` is resolved only once, during this call, as in Java.
+    /// Notices are one-line messages for the operator, in file order. The file can be up to 1 MiB long. As in Java, a
+    /// host name in `clientPortAddress` is resolved only once, during this call.
     ///
     /// # Errors
     /// If a file cannot be read, a value is invalid, values contradict each other, or the file requires a feature that
@@ -278,8 +278,8 @@ impl Draft {
     }
 }
 
-/// Converts system properties of Java's client (`zookeeper.ssl.X`) to TLS settings for connections to a server. Each
-/// property is given with its name, its value and the place where it is set. Other properties are ignored.
+/// Converts Java client system properties (`zookeeper.ssl.X`) to TLS settings for connecting to a server. Each property
+/// comes with its name, value and origin. Other properties are ignored.
 ///
 /// # Errors
 /// If a value is invalid.
@@ -369,8 +369,7 @@ pub(crate) fn resolve(host: &str) -> std::io::Result<IpAddr> {
     preferred(&addresses).ok_or_else(|| std::io::ErrorKind::NotFound.into())
 }
 
-/// Selects one of several addresses of a host: the first IPv4 address, as in Java, or the first address if there is no
-/// IPv4 address.
+/// Picks one of a host's addresses: the first IPv4 address, as in Java, or else the first address.
 pub(crate) fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
     let four = addresses.iter().find(|address| address.is_ipv4());
     four.or(addresses.first()).copied()

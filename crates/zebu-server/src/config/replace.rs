@@ -18,8 +18,8 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
 
 /// Writes a file under a temporary name, syncs and renames it, and syncs the directory.
 ///
-/// The new file gets the owner, the group and the permissions of the file `model`, as far as the system permits. It is
-/// never readable by anybody who cannot read `model`. Without `model`, the file is an ordinary new file.
+/// The new file gets the owner, group and permissions of the file `model`, as far as the system allows. It is never
+/// more widely readable than `model`. Without `model`, the file gets the default owner and permissions.
 ///
 /// # Errors
 /// If the file cannot be written. The old file is unchanged.
@@ -42,7 +42,7 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
         return File::create(path);
     };
     let model = fs::metadata(model)?;
-    // The temporary file of an interrupted process may still exist, and somebody may have opened it for reading.
+    // An interrupted process may have left the temporary file, and someone may still have it open for reading.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -52,8 +52,8 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
     Ok(file)
 }
 
-/// Gives a file the owner, the group and the permissions of `model`. Ignores errors, because a file whose access rights
-/// could not be changed is readable by fewer users than `model`. Some file systems cannot change these values at all.
+/// Gives a file the owner, group and permissions of `model`. Errors are ignored: they only leave the file readable by
+/// fewer users than `model`, and some file systems cannot change these attributes at all.
 fn take_access(file: &File, model: &Metadata) {
     let (owner, group) = (model.uid(), model.gid());
     let has_group = fchown(file, Some(owner), Some(group))
@@ -67,8 +67,8 @@ fn take_access(file: &File, model: &Metadata) {
     let _ = file.set_permissions(Permissions::from_mode(mode));
 }
 
-/// Returns the permissions for a file that could not be given the intended group. The members of its actual group get
-/// only the permissions that everybody has.
+/// Returns the permissions for a file that could not be given the intended group. Its actual group gets no more access
+/// than other users.
 const fn for_another_group(mode: u32) -> u32 {
     (mode & 0o707) | ((mode & 0o007) << 3)
 }

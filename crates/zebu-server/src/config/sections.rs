@@ -91,7 +91,7 @@ impl Default for Limits {
     }
 }
 
-/// Limits for large requests in flight, which would otherwise require too much memory.
+/// Limits on large requests in flight, to keep their memory use bounded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LargeRequests {
     /// Size above which a request counts as large, in bytes (`largeRequestThreshold`); `None` if no request counts as
@@ -115,12 +115,12 @@ impl LargeRequests {
     pub(super) const MAX_BYTES_DEFAULT: u32 = 100 * 1024 * 1024;
 }
 
-/// Limits for the number of requests in flight, and rules for requests that wait (Java's `RequestThrottler`).
+/// Limits on the number of requests in flight, and rules for waiting requests (Java's `RequestThrottler`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestThrottle {
     /// Maximum number of requests in flight; further requests wait (`request_throttle_max_requests`).
     pub max_requests: Option<NonZeroU32>,
-    /// Maximum interval at which the server checks whether waiting requests can start, in milliseconds
+    /// Maximum time between checks for waiting requests that can start, in milliseconds
     /// (`request_throttle_stall_time`).
     pub stall_time_ms: u32,
     /// Whether a waiting request is dropped, and its connection closed, when the request becomes stale
@@ -129,7 +129,7 @@ pub struct RequestThrottle {
     /// Whether a request becomes stale once it has waited for longer than the timeout of its session
     /// (`request_stale_latency_check`).
     pub stale_latency_check: bool,
-    /// Waiting time after which a request is refused with error −127, in milliseconds (`throttled_op_wait_time`).
+    /// How long a request may wait before it is refused with error −127, in milliseconds (`throttled_op_wait_time`).
     pub throttled_op_wait_time_ms: Option<NonZeroU32>,
 }
 
@@ -156,26 +156,27 @@ pub struct ConnectionThrottle {
     pub fill_time_ms: u32,
     /// Number of tokens added to the token bucket in each interval (`connection_throttle_fill_count`).
     pub fill_count: u32,
-    /// Interval at which the probability of refusing a connection is adjusted, in milliseconds
-    /// (`connection_throttle_freeze_time`); `None` if connections are never refused at random.
+    /// Interval between adjustments of the drop probability, in milliseconds (`connection_throttle_freeze_time`);
+    /// `None` if connections are never refused at random.
     pub freeze_time_ms: Option<u32>,
-    /// Amount by which the probability of refusing a connection increases while the token bucket is empty, from 0 to 1
+    /// How much the probability of refusing a connection rises while the token bucket is empty, from 0 to 1
     /// (`connection_throttle_drop_increase`).
     pub drop_increase: f64,
-    /// Amount by which the probability of refusing a connection decreases while the token bucket is nearly full, from 0
-    /// to 1 (`connection_throttle_drop_decrease`).
+    /// How much the probability of refusing a connection falls while the token bucket is nearly full, from 0 to 1
+    /// (`connection_throttle_drop_decrease`).
     pub drop_decrease: f64,
-    /// The probability of refusing a connection decreases only while at most this fraction of the token bucket is
-    /// empty, from 0 to 1 (`connection_throttle_decrease_ratio`).
+    /// Fraction of tokens that may be missing from a bucket that still counts as nearly full, from 0 to 1
+    /// (`connection_throttle_decrease_ratio`). The probability of refusing a connection falls only while the bucket is
+    /// nearly full.
     pub decrease_ratio: f64,
     /// Whether different kinds of sessions require different numbers of tokens (`connection_throttle_weight_enabled`).
     /// If so, the size of the token bucket and the number of added tokens are multiplied by `global_session_weight`.
     pub weight_enabled: bool,
-    /// Number of tokens that a new global session requires (`connection_throttle_global_session_weight`).
+    /// Token cost of a new global session (`connection_throttle_global_session_weight`).
     pub global_session_weight: u32,
-    /// Number of tokens that a new local session requires (`connection_throttle_local_session_weight`).
+    /// Token cost of a new local session (`connection_throttle_local_session_weight`).
     pub local_session_weight: u32,
-    /// Number of tokens that a renewed session requires (`connection_throttle_renew_session_weight`).
+    /// Token cost of renewing a session (`connection_throttle_renew_session_weight`).
     pub renew_session_weight: u32,
 }
 
@@ -200,17 +201,17 @@ impl Default for ConnectionThrottle {
 /// Transaction log and snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
-    /// Maximum number of transactions between two snapshots (`snapCount`, at least 2). The actual number is random,
-    /// between half of this limit and the limit, so that the servers of an ensemble do not all take snapshots at the
-    /// same time.
+    /// Maximum number of transactions between snapshots (`snapCount`, at least 2). The actual number is chosen at
+    /// random between half the limit and the full limit, so that the servers of an ensemble do not all take snapshots
+    /// at once.
     pub snap_count: u32,
-    /// Maximum size of the transaction log between two snapshots, in bytes (`snapSizeLimitInKb`). The actual size is
-    /// random, between half of this limit and the limit.
+    /// Maximum amount of transaction log written between snapshots, in bytes (`snapSizeLimitInKb`). The actual amount
+    /// is chosen at random between half the limit and the full limit.
     pub snap_size_limit_bytes: Option<NonZeroU64>,
     /// Approximate size at which the server starts a new log file, in bytes (`txnLogSizeLimitInKb`).
     pub txn_log_size_limit_bytes: Option<NonZeroU64>,
-    /// Size by which a log file is extended in advance, in bytes (`preAllocSize`, given in KiB); `None` if the file
-    /// grows with each write.
+    /// How much space to preallocate at a time for a log file, in bytes (`preAllocSize`, given in KiB); `None` if the
+    /// file grows with each write.
     pub pre_alloc_bytes: Option<NonZeroU64>,
     /// Whether a write is flushed to disk before it is acknowledged (`forceSync`).
     pub force_sync: bool,
@@ -279,13 +280,13 @@ pub enum SnapshotCompression {
     Snappy,
 }
 
-/// Settings for deleting old snapshots, and logs that no remaining snapshot needs.
+/// Settings for deleting old snapshots and the logs that are no longer needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Purge {
     /// Number of snapshots to keep (`autopurge.snapRetainCount`, at least 3).
     pub snap_retain_count: u32,
-    /// Interval between two purges, in milliseconds (`autopurge.purgeInterval`, given in hours unless it has a unit).
-    /// The first purge takes place when the server starts. `None` turns purging off.
+    /// Interval between purges, in milliseconds (`autopurge.purgeInterval`, given in hours unless it has a unit). The
+    /// first purge runs at startup. `None` turns purging off.
     pub interval_ms: Option<NonZeroU64>,
 }
 
@@ -314,7 +315,7 @@ pub struct Znodes {
 /// Settings for deleting empty container nodes and expired TTL nodes (Java's `ContainerManager`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerSweep {
-    /// Interval between two searches for nodes to delete, in milliseconds (`znode.container.checkIntervalMs`).
+    /// Interval between scans for nodes to delete, in milliseconds (`znode.container.checkIntervalMs`).
     pub check_interval_ms: u32,
     /// Maximum number of nodes deleted per minute (`znode.container.maxPerMinute`).
     pub max_per_minute: u32,
@@ -345,15 +346,15 @@ pub struct Auth {
     pub super_digest: Option<SuperDigest>,
     /// SASL users to whom ACLs do not apply (`superUser`, `superUser.N`).
     pub super_users: Vec<String>,
-    /// Whether the scheme `x509` can be used in ACLs even if this server has no TLS port for clients. This requires an
-    /// `authProvider.N` line with Java's `X509AuthenticationProvider`. Other servers of the ensemble may have such a
-    /// port, and forward the requests of their clients to this server.
+    /// Whether ACLs may use the `x509` scheme even if this server has no TLS client port. Requires an `authProvider.N`
+    /// line with Java's `X509AuthenticationProvider`. Other ensemble members may have a TLS port and forward their
+    /// clients' requests to this server.
     pub x509_scheme: bool,
     /// Subject of the superuser's certificate (`X509AuthenticationProvider.superUser`).
     pub x509_super_user: Option<String>,
     /// Whether ACLs are ignored (`skipACL`).
     pub skip_acl: bool,
-    /// Authentication schemes, one of which a client must use before it can send requests (`enforce.auth.enabled`,
+    /// Clients must authenticate with one of these schemes before sending requests (`enforce.auth.enabled`,
     /// `enforce.auth.schemes`); `None` if authentication is optional.
     pub enforced_schemes: Option<Vec<String>>,
     /// Names of the ensemble (`ensembleAuthName`). A client that uses the scheme `ensemble` must send one of them; if
@@ -362,7 +363,7 @@ pub struct Auth {
     pub ensemble_names: Option<Vec<String>>,
     /// Whether a client may continue without authentication after a failed SASL login (`allowSaslFailedClients`).
     pub allow_sasl_failed_clients: bool,
-    /// Whether the admin server takes the address of a caller from the header field `X-Forwarded-For`, which a proxy adds
+    /// Whether the admin server takes the caller's address from the `X-Forwarded-For` header added by a proxy
     /// (`IPAuthenticationProvider.usexforwardedfor`).
     pub trusts_forwarded_for: bool,
 }
@@ -458,8 +459,8 @@ pub struct Ensemble {
     pub last_seen: Option<QuorumConfig>,
     /// Path of the file that contains the list of members, if `zoo.cfg` does not contain it (`dynamicConfigFile`).
     pub dynamic_config_file: Option<PathBuf>,
-    /// Whether a server runs as a standalone server if the list of members contains no other server
-    /// (`standaloneEnabled`). Otherwise, it runs as an ensemble with one member.
+    /// Whether a server runs standalone when it is the only one in the member list (`standaloneEnabled`). Otherwise, it
+    /// runs as a one-member ensemble.
     pub standalone_enabled: bool,
     /// Whether members can be added and removed while the ensemble runs (`reconfigEnabled`).
     pub reconfig_enabled: bool,
@@ -476,14 +477,13 @@ pub struct Ensemble {
     pub sync_enabled: bool,
     /// Whether the quorum and election ports are open on all interfaces (`quorumListenOnAllIPs`).
     pub quorum_listen_on_all_ips: bool,
-    /// In an ensemble with two voters, a file that permits this server to continue without the other one
-    /// (`oraclePath`). It grants the permission if it begins with `1`. A failure detector outside of ZooKeeper writes
-    /// the file. Each server needs a separate file.
+    /// File that allows this server to continue alone in a two-voter ensemble (`oraclePath`). Permission is granted if
+    /// the file begins with `1`. An external failure detector writes the file, and each server needs its own.
     ///
     /// With this setting, acknowledged writes can be lost, which cannot happen in an ensemble of three servers:
     ///
-    /// * If both files begin with `1` while the servers run and cannot reach each other, both servers lead. When they
-    ///   are connected again, the writes of one of them are lost.
+    /// * If both files begin with `1` while both servers are running but partitioned, both become leader. When they
+    ///   reconnect, one server's writes are lost.
     /// * A server that was down while the other one led alone lacks the writes made in the meantime. If it is then
     ///   permitted to lead alone, these writes are lost.
     pub oracle_path: Option<PathBuf>,
@@ -493,17 +493,16 @@ pub struct Ensemble {
     pub multi_address: bool,
     /// Whether the leader serves clients (`leaderServes`).
     pub leader_serves: bool,
-    /// Maximum time that a newly elected leader waits for a quorum of voters to report their accepted epochs, in
-    /// milliseconds (`leader.maxTimeToWaitForEpoch`). After this time, the leader gives up as soon as a voter that
-    /// elected it starts another election. `None` if it waits for as long as a quorum can still form.
+    /// How long a newly elected leader waits for a quorum of voters to report their accepted epochs, in milliseconds
+    /// (`leader.maxTimeToWaitForEpoch`). After that, the leader gives up as soon as one of its supporters starts a new
+    /// election. `None` means waiting as long as a quorum can still form.
     pub epoch_wait_ms_max: Option<u32>,
-    /// Maximum number of learners to which the leader sends the whole tree at the same time
-    /// (`leader.maxConcurrentSnapSyncs`). At this limit, further observers are disconnected and must try again;
-    /// followers are always accepted.
+    /// Maximum number of learners receiving the whole tree from the leader at once (`leader.maxConcurrentSnapSyncs`).
+    /// At this limit, further observers are disconnected and must retry; followers are always accepted.
     pub snapshot_syncs_max: u32,
-    /// Maximum number of learners to which the leader sends missing transactions at the same time
-    /// (`leader.maxConcurrentDiffSyncs`). At this limit, further observers are disconnected and must try again;
-    /// followers are always accepted.
+    /// Maximum number of learners receiving missing transactions from the leader at once
+    /// (`leader.maxConcurrentDiffSyncs`). At this limit, further observers are disconnected and must retry; followers
+    /// are always accepted.
     pub diff_syncs_max: u32,
     /// Number of transactions kept in memory to synchronize learners (`commitLogCount`, at least 500).
     pub commit_log_count: u32,
@@ -569,9 +568,8 @@ pub struct Notifications {
     /// How long a server waits before it resends its vote for the first time, in milliseconds
     /// (`fastleader.minNotificationInterval`).
     pub interval_ms_min: u32,
-    /// Maximum interval between two repetitions of a vote, in milliseconds (`fastleader.maxNotificationInterval`). With
-    /// Java's default of one minute, a server that was isolated for a long time may take a minute to find its ensemble
-    /// again.
+    /// Maximum interval between resends of a vote, in milliseconds (`fastleader.maxNotificationInterval`). With Java's
+    /// default of one minute, a server that was isolated for a long time may take a minute to rejoin its ensemble.
     pub interval_ms_max: u32,
 }
 

@@ -23,14 +23,14 @@ pub struct ClientTls {
 /// TLS between servers: on the election port, the quorum port, and the port for observers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumTls {
-    /// Whether this server uses TLS for connections that it opens (`sslQuorum`). It then also requires TLS on
-    /// connections that it accepts, unless `port_unification` is set.
+    /// Whether this server uses TLS for outgoing connections (`sslQuorum`). If so, it also requires TLS on incoming
+    /// connections, unless `port_unification` is set.
     pub enabled: bool,
     /// Whether this server accepts both TLS and plain text on connections from other servers (`portUnification`).
     pub port_unification: bool,
     /// Keys, certificates and their verification (`ssl.quorum.*`).
     pub settings: TlsSettings,
-    /// Time limit for the first bytes of a connection, which show whether it uses TLS, in milliseconds
+    /// How long to wait for a connection's first bytes to detect TLS, in milliseconds
     /// (`ssl.quorum.handshakeDetectionTimeoutMillis`).
     pub detection_timeout_ms: u32,
 }
@@ -58,8 +58,8 @@ impl Default for QuorumTls {
             enabled: false,
             port_unification: false,
             settings: TlsSettings {
-                // By default, Java ZooKeeper does not check the host names in server certificates, so the certificates
-                // of many ensembles contain other names.
+                // Java ZooKeeper does not verify host names in server certificates by default, so many ensembles use
+                // certificates with mismatched names.
                 host_names: HostNames {
                     of_servers: Mismatch::Logged,
                     of_clients: Mismatch::Logged,
@@ -123,7 +123,7 @@ pub struct Kerberos {
     /// KDCs of the default realm (`java.security.krb5.kdc`). If the list is empty, the configuration file or DNS names
     /// the KDCs.
     pub kdcs: Vec<String>,
-    /// Whether it is an error if the configuration file of the Kerberos library is missing (`requireKerberosConfig`).
+    /// Whether a missing Kerberos configuration file is an error (`requireKerberosConfig`).
     pub requires_config_file: bool,
     /// Whether the host is removed from a client's Kerberos principal to form the id for ACLs
     /// (`kerberos.removeHostFromPrincipal`).
@@ -131,8 +131,8 @@ pub struct Kerberos {
     /// Whether the realm is removed from a client's Kerberos principal to form the id for ACLs
     /// (`kerberos.removeRealmFromPrincipal`).
     pub removes_realm: bool,
-    /// Whether the Kerberos principals of other servers contain the host names that DNS returns for their addresses.
-    /// Otherwise, they contain the host names in the list of servers (`kerberos.canonicalizeHostNames`).
+    /// Whether the host names in other servers' Kerberos principals are looked up in DNS by address, rather than taken
+    /// from the server list (`kerberos.canonicalizeHostNames`).
     pub canonicalizes_hosts: bool,
     /// Rules that convert principals to short names, separated by whitespace (`security.auth_to_local`).
     pub auth_to_local: String,
@@ -158,14 +158,14 @@ impl Default for Kerberos {
 pub struct QuorumSasl {
     /// Whether connections between servers can use SASL (`quorum.auth.enableSasl`).
     pub enabled: bool,
-    /// Whether this server authenticates on connections that it opens (`quorum.auth.learnerRequireSasl`).
+    /// Whether this server authenticates on outgoing connections (`quorum.auth.learnerRequireSasl`).
     pub learner_requires: bool,
     /// Whether this server refuses connections from other servers that do not use SASL
     /// (`quorum.auth.serverRequireSasl`).
     pub server_requires: bool,
-    /// Section of the JAAS file for connections that this server opens (`quorum.auth.learner.saslLoginContext`).
+    /// JAAS file section for outgoing connections (`quorum.auth.learner.saslLoginContext`).
     pub learner_section: String,
-    /// Section of the JAAS file for connections that this server accepts (`quorum.auth.server.saslLoginContext`).
+    /// JAAS file section for incoming connections (`quorum.auth.server.saslLoginContext`).
     pub server_section: String,
     /// Kerberos principal of the server to connect to (`quorum.auth.kerberos.servicePrincipal`). If it ends with
     /// `/_HOST`, `_HOST` is replaced by the host in that server's `server.N` line.

@@ -28,8 +28,8 @@ pub struct Config {
     pub secure_client: Option<Listen>,
     /// TLS on the client ports.
     pub client_tls: ClientTls,
-    /// Maximum number of connections that wait in the kernel until the server accepts them (`clientPortListenBacklog`);
-    /// `None` for the server's default.
+    /// Maximum number of connections the kernel queues for the server to accept (`clientPortListenBacklog`); `None` for
+    /// the server's default.
     pub client_port_listen_backlog: Option<u32>,
     /// TCP keepalive on client connections (`clientTcpKeepAlive`).
     pub client_tcp_keep_alive: bool,
@@ -39,8 +39,7 @@ pub struct Config {
     pub data_log_dir: PathBuf,
     /// Length of a tick in milliseconds (`tickTime`). Several time limits are given in ticks.
     pub tick_time_ms: u32,
-    /// Number of this server in the ensemble, from the file `myid` in `data_dir`. A standalone server does not need a
-    /// number.
+    /// This server's id in the ensemble, from the file `myid` in `data_dir`. A standalone server does not need one.
     pub server_id: Option<Sid>,
     /// Session timeouts and local sessions.
     pub sessions: Sessions,
@@ -75,8 +74,8 @@ pub struct Config {
     pub spans: Spans,
     /// The audit log.
     pub audit: Audit,
-    /// Minimum free disk space in bytes (`diskReserveInKb`). If less is free, the server accepts no writes from
-    /// clients. `None` for the default, which depends on the size of the file system; 0 for no minimum.
+    /// Minimum free disk space in bytes (`diskReserveInKb`). Below this, the server rejects client writes. `None` for
+    /// the default, which depends on the size of the file system; 0 for no minimum.
     pub disk_reserve_bytes: Option<u64>,
     /// Members of the ensemble, and settings for the connections between them. A standalone server has no members.
     pub ensemble: Ensemble,

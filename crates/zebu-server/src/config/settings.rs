@@ -36,13 +36,13 @@ struct Strength {
     number: u32,
 }
 
-/// Whether Java ZooKeeper reads a value that is set under this name. A value that Java ignores must not override the
-/// one that Java uses, because the server would then behave differently after a migration from Java ZooKeeper to zebu.
+/// Whether Java ZooKeeper honors a value set under this name. A value that Java ignores must not override one that it
+/// uses, or the server would behave differently after migrating to zebu.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Name {
     /// Only zebu reads this name.
     Extra,
-    /// Java reads the property with this name only if the one with the prefix `zookeeper.` is not set.
+    /// Java reads this property only if its `zookeeper.`-prefixed form is not set.
     Old,
     Usual,
 }
@@ -90,7 +90,7 @@ pub(super) struct Written {
     pub(super) known: Option<Known>,
 }
 
-/// The row for a setting in the table of keys, and the priority of the setting.
+/// A setting's row in the key table, and its priority.
 pub(super) struct Known {
     pub(super) row: &'static Key,
     /// The key in [`Settings`].
@@ -136,7 +136,7 @@ impl Settings {
         settings
     }
 
-    /// Returns whether this value takes effect. It does not if another value for the same key has a higher priority.
+    /// Returns whether this value takes effect, meaning that no other value for the key has a higher priority.
     pub(super) fn has_effect(&self, known: &Known) -> bool {
         // Values for the same key never have the same priority, so the priority identifies the value.
         self.get(&known.key)
@@ -358,14 +358,14 @@ impl Key {
     fn rank(&self, property: &str, source: Source) -> Name {
         match (self.property, property.starts_with(PREFIX)) {
             (PropertyName::Bare, true) => Name::Extra,
-            // On zebu's command line, a name without the prefix is the key itself, which has the same priority as the
+            // On zebu's command line, an unprefixed name refers to the key itself and has the same priority as the
             // property.
             (PropertyName::PrefixedOrBare, false) if source == Source::Variable => Name::Old,
             _ => Name::Usual,
         }
     }
 
-    /// Returns the name of the system property with which `-D` sets this key.
+    /// Returns the system property name that sets this key with `-D`.
     fn property_name(&self) -> String {
         match self.property {
             PropertyName::Prefixed | PropertyName::PrefixedOrBare => format!("{PREFIX}{}", self.name),
@@ -375,8 +375,8 @@ impl Key {
     }
 }
 
-/// Returns a notice that a value is overridden. Returns `None` if both values are equal, or if both come from the same
-/// list of options, where the last one is expected to take effect.
+/// Returns a notice that a value is overridden. Returns `None` if the values are equal, or if both come from the same
+/// option list, where users expect the last one to win.
 fn superseded(loser: &Setting, winner: &Setting) -> Option<NoticeKind> {
     let key = loser.spelled.clone();
     match (&loser.place, &winner.place) {

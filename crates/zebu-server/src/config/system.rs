@@ -7,9 +7,9 @@ use super::notice::{Notice, NoticeKind, Place};
 use super::shell::{Assigned, UNKNOWN, Variables};
 use super::text::{self, Text};
 
-/// Environment variables with JVM options, in ascending priority. Every JVM reads the first two itself before its
-/// arguments, and the last one after them. Kafka's script passes `$KAFKA_OPTS` to the JVM, Debian's service passes
-/// `$JAVA_OPTS`, and Java ZooKeeper's start script passes `$SERVER_JVMFLAGS $JVMFLAGS`.
+/// Environment variables with JVM options, in ascending priority. The JVM itself reads the first two variables before
+/// its command-line arguments, and the last variable afterwards. Kafka's script passes `$KAFKA_OPTS` to the JVM,
+/// Debian's service passes `$JAVA_OPTS`, and Java ZooKeeper's start script passes `$SERVER_JVMFLAGS $JVMFLAGS`.
 const VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -20,9 +20,9 @@ const VARIABLES: [&str; 7] = [
     "_JAVA_OPTIONS",
 ];
 
-/// The variables that a JVM reads itself. In their values, a pair of quotes encloses text with spaces, and a backslash
-/// is an ordinary character. All other variables are expanded by scripts without quotes around them (`java $JVMFLAGS`):
-/// the shell then splits their values at spaces, and leaves quotes and backslashes as they are.
+/// The variables that the JVM reads itself. In these, quotes group text with spaces, and a backslash is an ordinary
+/// character. Scripts expand all other variables unquoted (`java $JVMFLAGS`), so the shell splits them at spaces and
+/// leaves quotes and backslashes as they are.
 ///
 /// Source: `Arguments::parse_options_buffer` and `JLI_AddArgsFromEnvVar` of the JDK, `zkServer.sh`.
 const READ_BY_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
@@ -33,8 +33,8 @@ const NO_AUTOCREATE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 /// Environment variable that contains the URL of the OpenTelemetry collector for all programs on a machine.
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
-/// Environment variable that a start script sets after it has sourced the shell files. zebu then does not read these
-/// files, because the script has also evaluated their conditions, which zebu cannot do.
+/// Environment variable that a start script sets after sourcing the shell files. zebu then skips the files, because the
+/// script has already evaluated them, including conditions that zebu cannot handle.
 const SOURCED: &str = "ZEBU_ENV_SOURCED";
 
 /// Shell files in the directory of `zoo.cfg`, in the order in which the start scripts source them. Only Debian has
@@ -137,7 +137,7 @@ impl SystemProperties {
     }
 
     /// Returns the names and values of the `-D` options in `options`, the value of the environment variable `variable`.
-    /// This is meant for ZooKeeper programs other than servers, because their start scripts read other variables.
+    /// Intended for non-server ZooKeeper programs, whose start scripts read different variables.
     #[must_use]
     pub fn defined_in(variable: &str, options: &str) -> Vec<(String, String)> {
         let (words, _) = split(variable, options);
@@ -228,8 +228,8 @@ impl Properties {
     /// Adds all system properties in a list of JVM options.
     fn add_options(&mut self, place: &Place, words: Vec<String>) {
         let mut options = Vec::new();
-        // Whether the current word may be part of a quoted value that was split at its spaces despite the quotes. Such
-        // words are not shown, because the value may be a password.
+        // Whether the current word may be a fragment of a quoted value that was split at spaces. Such words are not
+        // shown, because the value may be a password.
         let mut is_in_quotes = false;
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -238,8 +238,8 @@ impl Properties {
             let is_secret = is_in_quotes || quotes > 0 || !word.starts_with(['-', UNKNOWN]);
             is_in_quotes ^= quotes % 2 == 1;
             match word.strip_prefix("-D") {
-                // If only a shell can compute a part of an option, report the option instead of interpreting it: this
-                // part may be empty, or may contain further options.
+                // If part of an option needs a shell to evaluate, report the option instead of interpreting it. The
+                // unknown part could be empty or contain more options.
                 _ if is_unknown && (word.starts_with("-D") || word.starts_with(UNKNOWN)) => {
                     let option = word.replace(UNKNOWN, "...");
                     let option = option

@@ -77,15 +77,15 @@ impl TextFile {
         pairs
     }
 
-    /// Returns the original text of the key-value pair that begins in `line`.
+    /// Returns the original text of the key-value pair that starts on `line`.
     pub(super) fn written(&self, line: u32) -> Option<String> {
         let pair = self.pairs.iter().find(|pair| pair.line == line)?;
         let [first, last] = [pair.line, pair.last_line].map(|line| usize::try_from(line).unwrap_or(usize::MAX));
         Some(self.text.lines.get(first.checked_sub(1)?..last)?.concat())
     }
 
-    /// Returns the value that Java would read from the key-value pair that begins in `line`. Java decodes each byte as
-    /// an ISO 8859-1 character. Returns `None` if zebu and Java read the same value.
+    /// Returns the value Java would read for the key-value pair that starts on `line`, decoding each byte as ISO
+    /// 8859-1. Returns `None` if zebu reads the same value.
     pub(super) fn value_on_java(&self, line: u32) -> Option<String> {
         let written = self.written(line)?;
         if written.is_ascii() || self.text.latin_1.contains(&line) || self.text.encoding == Encoding::Utf16 {

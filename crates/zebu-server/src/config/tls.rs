@@ -70,7 +70,7 @@ impl TlsDraft {
         }
     }
 
-    /// Returns how a client port treats a certificate that does not contain the host name of the client.
+    /// Returns how a client port treats a certificate that does not match the client's host name.
     ///
     /// Source: `X509Util.isClientHostnameVerificationEnabled`.
     pub(super) fn names_of_clients(&self) -> HostNames {
@@ -81,12 +81,11 @@ impl TlsDraft {
         }
     }
 
-    /// Returns how a server treats another server's certificate if the certificate does not contain that server's host
-    /// name.
+    /// Returns how a server treats a peer certificate that does not match the peer's host name.
     ///
-    /// Java ZooKeeper compares host names only with `fips-mode=false`, which is not its default. Many working ensembles
-    /// therefore have certificates with other names, and their servers must still be able to connect. zebu enforces the
-    /// names only if the configuration requests this with `hostnameVerification=true` or `fips-mode=false`.
+    /// Java ZooKeeper verifies host names only with `fips-mode=false`, which is not the default. Many working ensembles
+    /// therefore have certificates with mismatched names, and must still be able to connect. zebu enforces the names
+    /// only with `hostnameVerification=true` or `fips-mode=false`.
     pub(super) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
         let is_enforced = self
             .verifies_servers
@@ -165,8 +164,7 @@ pub(super) fn client_auth(name: &str) -> Option<ClientAuth> {
     })
 }
 
-/// Splits a comma-separated list, and removes whitespace around the items. Java ZooKeeper does not remove it, and
-/// therefore does not accept `TLSv1.2, TLSv1.3`.
+/// Splits a comma-separated list and trims each item. Java ZooKeeper does not trim, so it rejects `TLSv1.2, TLSv1.3`.
 pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }

@@ -23,7 +23,7 @@ pub(super) fn connections(shared: &Shared) -> Fields {
     list(shared, Form::Full)
 }
 
-/// Returns all connections. Those to the port that accepts only TLS are listed separately.
+/// Returns all connections. Connections to the TLS-only port are listed separately.
 pub(super) fn list(shared: &Shared, form: Form) -> Fields {
     let (mut plain, mut secure) = (Vec::new(), Vec::new());
     connections::for_each(shared, |conn| {
@@ -93,7 +93,7 @@ pub(super) fn reset_connections(shared: &Shared) -> Fields {
     Vec::new()
 }
 
-/// Lists the sessions by the time at which they expire, and the ephemeral nodes by session.
+/// Lists sessions by expiry time, and ephemeral nodes by session.
 ///
 /// Source: `LearnerSessionTracker.getSessionExpiryMap`, `DataTree.getEphemerals`.
 pub(super) fn dump(shared: &Shared, sessions: &dump::Sessions) -> Fields {

@@ -9,8 +9,8 @@ use super::super::json::{Fields, Json};
 use super::fields;
 use crate::shared::{ServerRole, Shared};
 
-/// Returns the id of the server from which this server receives transactions, or the id of this server if it leads. An
-/// observer may receive them from a follower.
+/// Returns the id of the server that sends this server its transactions, or this server's own id if it is the leader.
+/// For an observer, the sender may be a follower.
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),
@@ -25,8 +25,7 @@ pub(super) fn leader(shared: &Shared) -> Fields {
     }
     let id = leader_id(shared);
     let membership = shared.membership.read().config.clone();
-    // If observers receive transactions from followers (`observerMasterPort`), Java ZooKeeper knows only one address of
-    // each server.
+    // With `observerMasterPort` set, a Java observer knows only one address per server, so report only one.
     let addresses_max = match shared.role() {
         ServerRole::Observer if shared.config.ensemble.observer_master_port.is_some() => 1,
         _ => usize::MAX,
@@ -148,8 +147,8 @@ fn texts(addresses: &[MemberAddress], select: fn(&MemberAddress) -> HostPort) ->
     texts.into()
 }
 
-/// Describes the addresses of this server. Java ZooKeeper connects to each address to find out which of them are
-/// reachable. zebu does not, because the server itself listens on these addresses.
+/// Describes this server's addresses. Java ZooKeeper connects to each one to check that it is reachable. zebu skips the
+/// check, because it is listening on these addresses itself.
 ///
 /// Source: the getters of `MultipleAddresses`.
 fn described(addresses: &[MemberAddress], select: fn(&MemberAddress) -> HostPort) -> Json {

@@ -43,7 +43,7 @@ struct Command {
 enum Access {
     /// Everybody: the command only reads.
     Everybody,
-    /// Everybody except web pages of other sites: the command changes something.
+    /// Anyone except cross-site web pages, because the command changes state.
     Operators,
     /// Callers with all permissions on `/`.
     Administrators,
@@ -199,7 +199,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
     }
 }
 
-/// Logs who was refused a command, so that an operator notices attempts with wrong passwords.
+/// Logs the caller of a refused command, so that operators notice attempts with wrong passwords.
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
     if shared.client_faults.remember(peer.ip(), error, Instant::now()) {
@@ -209,8 +209,8 @@ fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'st
     }
 }
 
-/// Checks whether the caller may use a command. The order of the checks and the first two errors about credentials are
-/// the same as in Java ZooKeeper.
+/// Checks whether the caller may use a command. The order of the checks and the errors for missing and invalid
+/// credentials match Java ZooKeeper.
 fn check_access(
     admin: &Admin,
     shared: &Arc<Shared>,
@@ -255,7 +255,7 @@ fn check_access(
 /// Runs a command. Returns `None` if the server is stopping.
 async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Request) -> Option<Answer> {
     let desk = &shared.words;
-    // Also convert long lists to text on the other thread, because this thread answers health probes.
+    // Format long lists on the other thread too, to keep this thread free for health probes.
     let name = command.names[0];
     let whole = move |found: Fields| Answer::Response(reply(StatusCode::OK, found, name, Json::Null));
     let fields = match command.work {

@@ -14,11 +14,10 @@ use crate::restore::{RestoreError, Restored, restore};
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Number of portions of the snapshot that may be received before earlier ones have been handled. Each has about 64
-/// KiB.
+/// Number of received snapshot chunks that may be queued for processing. Each chunk is about 64 KiB.
 const PORTIONS_AHEAD: usize = 4;
 
-/// Replaces the tree of all servers with the tree in a snapshot. The snapshot is the body of the request.
+/// Replaces the tree on all servers with the snapshot in the request body.
 ///
 /// In Java ZooKeeper, this command replaces the tree of a single server, and only in memory. As a result, a restart
 /// brings back the old data, sessions never expire, and a member of an ensemble has different data than its leader.
@@ -38,7 +37,7 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
     tracing::info!(client = %request.peer, "receiving a snapshot to restore");
     let (sender, portions) = mpsc::channel(PORTIONS_AHEAD);
     let (result, has_ended) = oneshot::channel();
-    // If the client closes the connection after it has sent the snapshot, the thread still completes its work.
+    // The restore thread runs to completion even if the client disconnects after sending the snapshot.
     let of_thread = shared.clone();
     let started = guarded(shared, "zebu-restore", move || {
         activity::begin(Activity::Restore);
@@ -50,8 +49,8 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
         let error = format!("The system refused to start another thread: {error}");
         return Answer::failure(StatusCode::INTERNAL_SERVER_ERROR, error);
     }
-    // Receive the whole body even if the thread has already refused the snapshot. Otherwise, the client could not read
-    // the response.
+    // Read the whole body even if the restore thread has already rejected the snapshot. Otherwise, the client would be
+    // unable to read the response.
     let mut is_complete = true;
     while let Some(portion) = request.body.next().await {
         match portion {

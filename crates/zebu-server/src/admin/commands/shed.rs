@@ -1,5 +1,4 @@
-//! Closes some of the client connections, so that these clients reconnect and are distributed across the ensemble
-//! again.
+//! Closes some client connections, so that the clients reconnect and spread out across the ensemble.
 
 use std::sync::Arc;
 
@@ -15,7 +14,7 @@ use crate::words::{connections, on_another_thread, wait_for_turn};
 /// Maximum size of the request body, which contains only a percentage.
 const BODY_BYTES_MAX: usize = 4096;
 
-/// Reads a percentage from the request body, and closes this share of the connections.
+/// Closes the percentage of connections given in the request body.
 ///
 /// Source: `Commands.ShedConnectionsCommand` of release 3.10.
 pub(super) async fn shed(shared: &Arc<Shared>, mut request: Request) -> Option<Answer> {

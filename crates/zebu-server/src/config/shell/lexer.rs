@@ -71,9 +71,8 @@ impl Word {
         }
     }
 
-    /// Returns the assignments in variable references such as `${name:=word}`. Each consists of the name, a flag, and
-    /// the new value. The flag is `true` if the value also replaces an empty value, and `false` if it is assigned only
-    /// to an unset variable.
+    /// Returns the assignments made by references such as `${name:=word}`, as (name, flag, value). The flag is `true`
+    /// if the assignment also applies to an empty variable, and `false` if it applies only to an unset one.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, bool, &[Part])> {
         self.parts.iter().filter_map(|part| match part {
             Part::Variable {
@@ -97,8 +96,8 @@ impl Word {
         }
     }
 
-    /// Splits an assignment into the name and the value. The flag between them is `true` if the value is appended
-    /// (`+=`). Returns `None` if the word is not an assignment.
+    /// Splits an assignment into (name, flag, value). The flag is `true` for an append (`+=`). Returns `None` if the
+    /// word is not an assignment.
     pub(super) fn assignment(&self) -> Option<(&str, bool, Vec<Part>)> {
         let Some(Part::Text(first)) = self.parts.first() else {
             return None;
@@ -433,7 +432,7 @@ fn is_end(c: char) -> bool {
 struct Builder {
     parts: Vec<Part>,
     text: String,
-    /// Length of the text before the first quote or variable reference; `None` if there was none yet.
+    /// Length of the text before the first quote or variable reference; `None` if neither has been seen yet.
     plain_bytes: Option<usize>,
     has_quotes: bool,
 }

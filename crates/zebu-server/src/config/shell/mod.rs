@@ -1,9 +1,9 @@
 //! Reads the assignments in a shell file without running a shell.
 //!
 //! ZooKeeper's start scripts source `zookeeper-env.sh` and `java.env`, which contain JVM options, including system
-//! properties. Nearly all of these files are lists of assignments. This module evaluates them like a shell, with
-//! quotes, references to other variables, and continued lines. It never guesses the result of text that requires a
-//! shell, such as a command or a condition: the value then contains [`UNKNOWN`], or a [`Doubt`] reports the line.
+//! properties. These files are nearly always plain lists of assignments. This module evaluates them as a shell would,
+//! handling quotes, variable references and line continuations. It never guesses the result of a command, a condition
+//! or anything else that needs a real shell: either the value contains [`UNKNOWN`], or a [`Doubt`] reports the line.
 
 mod lexer;
 
@@ -14,8 +14,8 @@ use self::lexer::{Command, Joined, Lexer, Operator, Part, Word};
 /// Placeholder for the part of a value that only a shell could compute. Shell variables cannot contain this character.
 pub(super) const UNKNOWN: char = '\0';
 
-/// Maximum length of a value. Without this limit, a short file could fill the memory: each line can double the length
-/// of a value by referring to it twice.
+/// Maximum length of a value. Without a limit, a short file could exhaust memory, because each line can double a value
+/// by referencing it twice.
 const VALUE_BYTES_MAX: usize = 1 << 16;
 
 /// Variables that the shell or ZooKeeper's start scripts have already set when the file is sourced. They are not
@@ -74,8 +74,7 @@ impl<'a> Variables<'a> {
         self.assigned.get(name)
     }
 
-    /// Evaluates a shell file. Returns the lines that only a shell could evaluate, if they may assign a variable in
-    /// `watched`.
+    /// Evaluates a shell file. Returns the lines that need a real shell and might assign a variable in `watched`.
     pub(super) fn source(&mut self, text: &str, watched: &[&str]) -> Vec<Doubt> {
         let mut reader = Reader {
             variables: self,
@@ -164,7 +163,7 @@ impl Reader<'_, '_> {
                     "the value has blanks but no quotes, so a shell does not assign it",
                 );
             }
-            // Ignore assignments in front of an ordinary command, because they are valid only for the command itself.
+            // Ignore assignments that prefix an ordinary command, because they apply only to that command.
             Some(_) => {}
         }
     }

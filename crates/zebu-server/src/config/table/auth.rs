@@ -6,8 +6,8 @@ use super::super::value::Set;
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Only the authentication providers of Java ZooKeeper are accepted. With any other provider, the server must not
-/// start: data that only this provider protects would be accessible to everyone.
+/// Only Java ZooKeeper's built-in authentication providers are accepted. Any other provider must prevent startup, or
+/// the data it protects would be open to everyone.
 const PROVIDERS: &str = "a provider of org.apache.zookeeper.server.auth (SASL, X509, Digest, IP or Ensemble), because zebu cannot load \
     other Java classes";
 

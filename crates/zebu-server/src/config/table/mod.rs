@@ -59,8 +59,8 @@ pub(super) enum Meaning {
     },
     /// The key is accepted, but has no effect. If `set` is present, the value must still be valid.
     Nothing { why: &'static str, set: Option<Set> },
-    /// A misspelled key from Java ZooKeeper's documentation. Java itself ignores the key; zebu treats it as the correct
-    /// key, which this variant contains.
+    /// A misspelled key from Java ZooKeeper's documentation. Java itself ignores it; zebu treats it as an alias for the
+    /// key given here.
     DeadSpelling(&'static str),
 }
 
@@ -125,7 +125,7 @@ pub(super) enum Found {
     OtherForm(&'static Key),
 }
 
-/// Returns the row of the table to which a system property belongs, and the corresponding key in `zoo.cfg`.
+/// Returns the table row for a system property, and the corresponding key in `zoo.cfg`.
 pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
     let stronger = |row: &&Key| matches!(row.property, PropertyName::Stronger(it) if it == name);
     if let Some(row) = keys().find(stronger) {
@@ -172,7 +172,7 @@ impl Key {
     }
 }
 
-/// Returns whether values of a key with this name are secret.
+/// Returns whether the named key has secret values.
 pub(crate) fn is_secret(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let is_file = name.ends_with("path") || name.ends_with("file") || name.ends_with("location");

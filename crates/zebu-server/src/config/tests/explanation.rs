@@ -194,7 +194,7 @@ fn lines_that_a_saved_list_replaces_are_overridden() {
         let setting = settings.find(|setting| setting.place == place).expect("a setting");
         (setting.state, setting.in_force.clone(), setting.notes.len())
     };
-    // The note says to which address the port has moved.
+    // The remark gives the port's new address.
     assert_eq!(explained(4), (SettingState::Overridden, None, 1));
     assert_eq!(explained(5), (SettingState::Overridden, None, 0));
 }

@@ -10,8 +10,8 @@ use super::super::sections::{limit32, limit64};
 use super::super::*;
 use super::{load, strip, whole_refusal};
 
-/// The sample file from ZooKeeper's releases and from Debian's package. The data directory is replaced with a directory
-/// that does not exist on any machine. Otherwise, the test could read the `myid` of a real server.
+/// The sample file from ZooKeeper's releases and Debian's package. The data directory is changed to a nonexistent path,
+/// so that the test cannot read a real server's `myid`.
 const DEBIAN: &str = "\
 # The number of milliseconds of each tick
 tickTime=2000

@@ -15,8 +15,7 @@ use crate::generated_page::{self, path_of};
 /// Shown in place of the default if a key has none.
 const NO_DEFAULT: &str = "–";
 
-/// Returns a section with a table of reasons, each with the keys to which it applies. Omits keys for which `reason`
-/// returns `None`.
+/// Returns a section with a table that groups keys by reason. Omits keys for which `reason` returns `None`.
 fn by_reason(title: &str, reason: impl Fn(&Meaning) -> Option<&'static str>) -> String {
     let mut rows: Vec<(&str, Vec<&Key>)> = Vec::new();
     for key in keys() {
@@ -42,8 +41,8 @@ fn section(title: &str, head: &str, rows: impl Iterator<Item = String>) -> Strin
     }
 }
 
-/// Returns the default of a key, as it would be written in `zoo.cfg`. Checks that a configuration with this value is
-/// equal to a configuration without the key, so the page cannot contain a wrong default.
+/// Returns a key's default as it would be written in `zoo.cfg`. Checks that setting this value is equivalent to
+/// omitting the key, so the documentation cannot show a wrong default.
 fn default_of(key: &Key, defaults: &Config) -> String {
     let debug = DEFAULTS.iter().find(|(name, ..)| *name == key.name);
     let debug = debug.map_or("", |(_, debug, _)| debug);

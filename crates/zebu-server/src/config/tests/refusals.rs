@@ -181,8 +181,8 @@ fn unsupported_settings_are_reported_if_ignoring_them_is_safe() {
     );
 }
 
-/// A value that contains line breaks must not add lines to the log. Fuzzing has shown that such values can come from
-/// quoted words and escape sequences.
+/// A value with line breaks must not add lines to the log. Fuzzing showed that quoted words and escape sequences can
+/// produce such values.
 #[test]
 fn text_from_outside_cannot_add_log_lines() {
     assert_eq!(
