@@ -1,10 +1,9 @@
-//! `cargo xtask bench`: runs the same workloads against two servers on one machine, alternating between them, and
-//! prints a table that compares the servers.
+//! `cargo xtask bench`: runs the same workloads alternately against two servers on one machine, and prints a comparison
+//! table.
 //!
-//! The baseline is the Java server. The contender is zebu, or the Java server again to show how much of a difference is
-//! noise. Both servers get the same `zoo.cfg`. All measurements are made in pairs, one server directly after the other,
-//! and the order alternates from pair to pair. Figures are compared only within a pair, so a disturbance that lasts
-//! minutes affects both servers and cancels out.
+//! The baseline is the Java server. The contender is zebu, or a second Java server to show the noise level. Both
+//! servers get the same `zoo.cfg`. Measurements are taken in back-to-back pairs, in alternating order. Figures are
+//! compared only within a pair, so a disturbance lasting minutes affects both servers and cancels out.
 //!
 //! [`speed`] runs the load generator, and [`tls`] does so with TLS. [`lives`] starts, fills, stops and kills servers,
 //! and measures startup time and memory use. [`ensemble`] measures ensembles of three servers. [`report`] stores the
@@ -112,7 +111,7 @@ pub struct Options {
     record: bool,
 }
 
-/// Numbers of runs and their durations, as set by the profile and the options.
+/// Run counts and durations, as set by the profile and the options.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// How many times to run each workload against each server.
@@ -121,19 +120,19 @@ pub struct Plan {
     pub empty_start_pairs: u32,
     /// How many times to fill each server with a million znodes, and measure its memory use and startup time.
     pub life_pairs: u32,
-    /// How long to put load on a new server before its first measurement, in seconds per workload. The JVM compiles
-    /// code during this time.
+    /// Warm-up time for a new server before its first measurement, in seconds per workload. Gives the JVM time to
+    /// compile its code.
     pub first_warm_up_seconds: u32,
     /// Duration of the unmeasured warm-up at the start of each load run, in seconds.
     pub warm_up_seconds: u32,
     /// Duration of the measured part of each load run, in seconds.
     pub seconds: u32,
-    /// Duration of each run with a fixed rate of writes, in seconds.
+    /// Duration of each fixed-rate write run, in seconds.
     pub steady_seconds: u32,
-    /// Number of leaders to kill in each ensemble. The same number of leaders is stopped cleanly.
+    /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
     pub failovers: u32,
-    /// Whether to read all million znodes back once after a restart, in addition to checking the number that the server
-    /// reports. With a Java server, this takes half a minute.
+    /// Whether to read all million znodes back once after a restart, in addition to checking the reported znode count.
+    /// With a Java server, this takes half a minute.
     pub read_back: bool,
 }
 
@@ -183,7 +182,7 @@ pub enum Seat {
 }
 
 impl Seat {
-    /// Returns the index of this server in arrays with one element for each of the two servers.
+    /// Returns this server's index (0 or 1) in per-server arrays.
     pub const fn index(self) -> usize {
         match self {
             Self::Baseline => 0,
@@ -201,7 +200,7 @@ impl Seat {
     }
 }
 
-/// The two servers and everything needed to start and load them.
+/// The two servers and everything needed to start them and put them under load.
 #[derive(Debug)]
 pub struct Bench {
     workspace: Workspace,
@@ -232,11 +231,11 @@ impl Bench {
         Ok(folder)
     }
 
-    /// Returns the configuration, which differs between the servers only in the port.
+    /// Returns the server configuration. Only the port differs between the servers.
     ///
-    /// Nearly all settings have their default values and are listed for readers of the results. The exception is
-    /// `maxClientCnxns` (default: 60). It is set to unlimited because the load generator opens many connections from
-    /// one address.
+    /// Nearly all settings are defaults, spelled out so that they appear in the results. The exception is
+    /// `maxClientCnxns` (default: 60), which is unlimited because the load generator opens many connections from one
+    /// address.
     fn config(&self) -> Result<ServerConfig> {
         let mut config = ServerConfig::new()?
             .line("maxClientCnxns=0")

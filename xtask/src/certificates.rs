@@ -8,7 +8,7 @@ pub(crate) use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorit
 /// Address in all certificates.
 const HOST: &str = "127.0.0.1";
 
-/// A certificate authority. Its own key is an ECDSA key.
+/// A certificate authority with an ECDSA key.
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {

@@ -14,7 +14,7 @@ use zebu_testkit::process;
 use crate::report::Progress;
 use zebu_testkit::workspace::Workspace;
 
-/// Numbers of passed and failed checks of a step. A step that is not divided into checks counts as one check.
+/// A step's counts of passed and failed checks. A step that is not divided into checks counts as one check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Number of checks that passed.
@@ -84,7 +84,7 @@ impl Context {
         write_line(&self.log, line);
     }
 
-    /// Prints lines and also writes them to the log. Use this for results that every reader of the output should see.
+    /// Prints lines and also writes them to the log. Use this for results that should always be visible.
     pub fn announce(&self, text: &str) {
         for line in text.lines() {
             self.progress.line(&format!("    {line}"));
@@ -135,7 +135,7 @@ impl Context {
         let output = thread::scope(|scope| {
             let errors = scope.spawn(|| self.follow(stderr));
             let output = self.follow(stdout);
-            // The thread that reads standard error cannot panic. Even if it did, only its log lines would be lost: the
+            // The thread reading standard error cannot panic. Even if it did, only its log lines would be lost: the
             // exit status is checked separately.
             let _ = errors.join();
             output
@@ -147,7 +147,7 @@ impl Context {
         Ok((status.success(), output))
     }
 
-    /// Copies the output of a pipe to the log, line by line until the pipe closes, and returns all of it.
+    /// Copies a pipe to the log line by line until the pipe closes. Returns everything that was read.
     fn follow(&self, pipe: impl Read) -> String {
         let mut all = String::new();
         let mut reader = BufReader::new(pipe);

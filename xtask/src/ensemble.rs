@@ -64,8 +64,8 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     let places = Place::loopback(options.port, options.servers);
     let programs = vec![program; places.len()];
     let mut ensemble = Ensemble::prepare(workspace, &folder, &Setup::default(), &programs, &places)?;
-    // Signals no longer terminate this program directly. Forward them to the main thread, so that the servers are
-    // always stopped.
+    // Catch signals and forward them to the main thread, so that the servers are always stopped before this program
+    // exits.
     let (asked_to_end, end) = mpsc::channel();
     thread::spawn(move || {
         for _ in signals.forever() {
@@ -99,7 +99,7 @@ fn wait(ensemble: &mut Ensemble, end: &mpsc::Receiver<()>) -> Result<bool> {
             break;
         }
     }
-    // Query the servers again to get the error that explains why they do not serve clients.
+    // Query the servers again to get an error that explains why they are not serving clients.
     ensemble.wait_until_all_serve(Duration::ZERO).map(|_| true)
 }
 

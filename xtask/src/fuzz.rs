@@ -1,7 +1,7 @@
 //! `cargo xtask fuzz`: runs the fuzz targets one after the other under libFuzzer.
 //!
-//! The toolchain is the same stable one as for all other builds; `RUSTC_BOOTSTRAP` makes it accept the fuzzer's flags.
-//! Interesting inputs found during a run are kept in the target folder, and the next run starts from them.
+//! Fuzzing uses the same stable toolchain as all other builds; `RUSTC_BOOTSTRAP` unlocks the fuzzer's flags.
+//! Interesting inputs are saved in the target folder and seed the next run.
 //!
 //! The address sanitizer is off by default. zebu's own code is safe Rust, and the fuzz targets look for panics, for
 //! allocations whose size is dictated by the input, and for state that is not restored. Without the sanitizer, the
@@ -24,7 +24,7 @@ const INPUT_SECONDS_MAX: u32 = 20;
 /// Maximum size of a single allocation, in MiB. A larger allocation is reported as a finding: it means that the code
 /// trusted a length from the input.
 const ALLOCATION_MIB_MAX: u32 = 128;
-/// Memory limit of the process, in MiB. It leaves room for freed memory, which the sanitizer keeps for a while.
+/// Memory limit of the process, in MiB. Includes headroom because the sanitizer holds on to freed memory for a while.
 const MEMORY_MIB_MAX: u32 = 2048;
 
 /// Options of `cargo xtask fuzz`.
@@ -178,8 +178,8 @@ fn prepare(workspace: &Workspace, total: usize, address_sanitizer: bool) -> Resu
     Ok(tool)
 }
 
-/// Returns the path of `cargo-fuzz`. Looks for it on the `PATH`, then in the target folder, and installs it there if it
-/// is missing.
+/// Returns the path of `cargo-fuzz`. Searches the `PATH`, then the target folder. If the tool is missing, installs it
+/// in the target folder.
 fn installed(context: &Context) -> Result<PathBuf> {
     let answers = |program: &Path| {
         let version = Command::new(program).args(["fuzz", "--version"]).output();

@@ -109,7 +109,7 @@ impl Need {
         }
     }
 
-    /// Returns the Debian packages that provide this requirement or that its installation needs.
+    /// Returns the Debian packages that provide this requirement or are needed to install it.
     fn packages(self) -> &'static [&'static str] {
         match self {
             Self::Rustfmt | Self::Clippy => &[],
@@ -165,10 +165,10 @@ impl Need {
     }
 }
 
-/// Installs the requirements that are missing. Installation does not check zebu, so the tally stays empty.
+/// Installs the missing requirements. Runs no checks, so the returned tally is empty.
 ///
 /// # Errors
-/// When an installation fails. If root must install Debian packages, the message contains the command.
+/// When an installation fails. If Debian packages must be installed as root, the message gives the command to run.
 pub fn install(context: &Context, needs: &BTreeSet<Need>) -> Result<Tally> {
     let absent: Vec<Need> = needs
         .iter()

@@ -180,7 +180,7 @@ pub struct StepReport {
     pub tally: Tally,
     /// Duration of the step.
     pub took: Duration,
-    /// If the step failed, the results that it reported, followed by its error. Empty if the step passed.
+    /// For a failed step, its reported results followed by its error. Empty if the step passed.
     pub said: Vec<String>,
 }
 

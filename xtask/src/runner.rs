@@ -66,7 +66,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
                 (step.run)(context)
             })
         };
-        // Steps in spare time have a thread of their own, so that they do not take the place of another step.
+        // Low-priority steps get their own thread, so that they do not take up a regular step's slot.
         let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
         let parts = [(0, &group[..spare]), (spare, &group[spare..])];
         let done = side_by_side(parts.len(), &parts, |_, (first, steps)| {
@@ -78,8 +78,8 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Divides the selected steps into groups whose steps run at the same time. A step in spare time joins only its direct
-/// successor in the list of all steps, because a later step may need its result.
+/// Divides the selected steps into groups that each run concurrently. A low-priority step is grouped only with its
+/// direct successor in the full step list, because later steps may need its result.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;

@@ -35,7 +35,7 @@ pub enum Machine {
     /// Other steps of this kind can run at the same time, because they mostly wait and their results do not depend on
     /// timing.
     Shared(&'static str),
-    /// The step only compiles. It runs beside the next step, at the lowest priority.
+    /// The step only compiles code. It runs alongside the next step, at the lowest priority.
     Spare(&'static str),
 }
 
@@ -256,7 +256,7 @@ fn cargo(context: &Context, arguments: &[&str]) -> Result<Tally> {
     Ok(Tally::ONE_PASSED)
 }
 
-/// Like [`cargo`], but uses only processor time that other steps do not need.
+/// Like [`cargo`], but at the lowest priority, so that other steps are not slowed down.
 fn cargo_in_spare_time(context: &Context, arguments: &[&str]) -> Result<Tally> {
     context.run(Command::new("nice").args(["-n", "19", env!("CARGO")]).args(arguments))?;
     Ok(Tally::ONE_PASSED)

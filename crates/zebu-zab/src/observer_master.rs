@@ -1,8 +1,7 @@
 //! The observer master: a follower that serves observers in place of the leader.
 //!
-//! Observers receive the transactions that the follower knows to be committed, directly from the follower's history.
-//! Java ZooKeeper uses a separate queue, which lacks proposals from the follower's own synchronization
-//! (ZOOKEEPER-5088).
+//! Observers receive committed transactions directly from the follower's history. Java ZooKeeper uses a separate queue,
+//! which misses the proposals that the follower received while it was synchronizing (ZOOKEEPER-5088).
 //!
 //! Source: `org.apache.zookeeper.server.quorum.ObserverMaster`, `LearnerHandler`.
 
@@ -25,8 +24,8 @@ enum Stage {
     Connected,
     /// The follower has sent the epoch.
     Informed,
-    /// The observer has transactions of this epoch whose commits the follower has not received yet. Its synchronization
-    /// begins when they arrive.
+    /// The observer is ahead of the follower in this epoch. Synchronization starts once the follower has received the
+    /// missing commits.
     Ahead {
         last_zxid: Zxid,
     },
@@ -54,7 +53,7 @@ struct Observer {
 pub(crate) struct FollowerState<'a> {
     /// Committed transactions that are kept in memory.
     pub(crate) history: &'a RecentHistory,
-    /// Last transaction that is durable in the log. `None` if the driver does not read the log.
+    /// Last durable transaction in the log. `None` if the driver does not support log reads.
     pub(crate) durable: Option<Zxid>,
     /// The committed configuration.
     pub(crate) config: &'a Arc<QuorumConfig>,
@@ -71,8 +70,8 @@ impl<'a> FollowerState<'a> {
     }
 }
 
-/// Serves the observers that are connected to a follower. The leader's epoch is already established, so this needs no
-/// quorum.
+/// Serves the observers connected to a follower. No quorum is needed, because the leader's epoch is already
+/// established.
 #[derive(Debug)]
 pub struct ObserverMaster {
     me: Sid,
@@ -126,7 +125,7 @@ impl ObserverMaster {
             .is_some_and(|observer| observer.stage == Stage::Synced)
     }
 
-    /// Returns the zxid after which all transactions must stay in memory, because observers still need them.
+    /// Returns the zxid up to which transactions may be dropped from memory. Observers still need the later ones.
     pub(crate) fn needed_after(&self) -> Option<Zxid> {
         let catching_up = self
             .observers
@@ -167,7 +166,7 @@ impl ObserverMaster {
         self.observers.remove(&id);
     }
 
-    /// Resets the timeout of an observer that has received more of the tree: see [`crate::Leader::receives`].
+    /// Resets an observer's timeout when its snapshot transfer makes progress: see [`crate::Leader::receives`].
     pub(crate) fn receives(&mut self, id: LearnerId, now: Millis) {
         if let Some(stage) = self.observers.get(&id).map(|observer| observer.stage)
             && matches!(stage, Stage::CatchingUp | Stage::Syncing)
@@ -198,7 +197,7 @@ impl ObserverMaster {
                 let is_observer = matches!(message, LearnerMessage::ObserverInfo { .. });
                 self.introduce(id, is_observer, *accepted_epoch, info.sid, now, out);
             }
-            // Accept the observer even if it had already accepted this epoch, because it has no vote and the epoch is
+            // Accept the observer even if it had already accepted this epoch: observers do not vote, and the epoch is
             // established.
             (LearnerMessage::AckEpoch { last_zxid, .. }, Stage::Informed) => {
                 self.synchronize(id, *last_zxid, follower, now, out);
@@ -238,8 +237,8 @@ impl ObserverMaster {
                 out,
             );
         }
-        // Close the server's previous connection. A server opens a new connection only after it has given up the old
-        // one.
+        // Close any earlier connection from the same server. A server reconnects only after abandoning its old
+        // connection.
         let mut others = self.observers.iter();
         let before = others.find(|(other, observer)| **other != id && observer.sid == Some(sid));
         if let Some(before) = before.map(|(other, _)| *other) {
@@ -266,9 +265,9 @@ impl ObserverMaster {
         };
         let start = Zxid::epoch_start(epoch);
         let last = follower.history.last();
-        // The observer is ahead of this follower and keeps its transactions. Either the follower will receive their
-        // commits, or the epoch and this connection will end. Java ZooKeeper makes the observer remove the transactions
-        // instead.
+        // The observer is ahead of this follower. Let it keep its extra transactions: either their commits will reach
+        // the follower, or the epoch will end and close this connection. Java ZooKeeper makes the observer truncate
+        // them instead.
         if last_zxid > last && last_zxid.epoch() == epoch && last_zxid != start {
             return self.set_stage(id, Stage::Ahead { last_zxid }, now);
         }
@@ -345,8 +344,8 @@ impl ObserverMaster {
         if self.epoch.map(Zxid::epoch_start) != Some(zxid) {
             return self.close(id, "the observer acknowledged another epoch", out);
         }
-        // An observer acknowledges the epoch twice: first for the history, then for UPTODATE. Only the first one counts
-        // here.
+        // An observer acknowledges the epoch twice: after receiving the history, and again after UPTODATE. Only the
+        // first acknowledgement counts here.
         if stage == Stage::Syncing {
             self.set_stage(id, Stage::Synced, now);
             if let Some(observer) = self.observers.get_mut(&id) {
@@ -366,8 +365,8 @@ impl ObserverMaster {
         }
     }
 
-    /// Sends observers the transactions that were committed since the last call. If one of them activates a new
-    /// configuration, `activated` contains the zxid of that transaction and the server that should lead afterwards.
+    /// Sends observers the transactions committed since the last call. If one of these transactions activates a new
+    /// configuration, `activated` holds its zxid and the designated leader.
     pub(crate) fn relay(
         &mut self,
         follower: FollowerState<'_>,
@@ -391,7 +390,7 @@ impl ObserverMaster {
             .map(|(id, _)| *id)
             .collect();
         if follower.history.base() > from {
-            // The history in memory no longer contains all new transactions, so the observers must connect again.
+            // Some new transactions have already been dropped from memory, so the observers must reconnect.
             for id in told {
                 self.close(
                     id,

@@ -36,8 +36,8 @@ pub struct PeerConfig {
     pub times: Times,
     /// Time limits of an election.
     pub election: ElectionTimes,
-    /// Whether the data directory is empty although the ensemble may have data. If so, this server must not vote until
-    /// it has received a leader's history.
+    /// Whether this server may have lost data: its data directory is empty, but the ensemble may not be. Such a server
+    /// must not vote until it has received a leader's history.
     pub is_untrusted: bool,
 }
 
@@ -54,19 +54,19 @@ pub enum Effect {
     OpenQuorumPort,
     /// This server has learned of more members ([`Members::known`]). Connect to their election ports when needed.
     MembersKnown,
-    /// A configuration was proposed. Save it as the last proposed configuration, in place of any earlier one, and make
-    /// it durable before any later write. Connect to its members when needed.
+    /// A configuration was proposed. Save it as the latest proposed configuration, and make it durable before any later
+    /// write. Connect to its members when needed.
     ConfigProposed(Arc<QuorumConfig>),
     /// A configuration is committed. Make it durable and connect to its members when needed. [`Peer::is_observer`]
     /// already reflects this configuration.
     ConfigCommitted(Arc<QuorumConfig>),
     /// This server has given up its role. Stop serving clients and close all connections on the quorum port. Make all
-    /// appended transactions durable and apply them, then call [`Peer::settled`]. If an epoch is still being saved,
-    /// complete or abandon that write before the call.
+    /// appended transactions durable and apply them. Complete or abandon any pending write of an epoch. Then call
+    /// [`Peer::settled`].
     Settle {
         /// Reason to show in the log message.
         why: &'static str,
-        /// Whether the tree in memory differs from the data on disk and must first be loaded again.
+        /// Whether the in-memory tree differs from the data on disk and must be reloaded first.
         must_reload: bool,
     },
 }
@@ -74,7 +74,7 @@ pub enum Effect {
 /// The current role of a server.
 #[derive(Debug)]
 enum Role {
-    /// Waiting until all transactions logged in the last role are durable and applied. Contains the history in memory,
+    /// Waiting for all transactions logged in the previous role to be durable and applied. Holds the in-memory history,
     /// or `None` if the history must be read from disk.
     Settling(Option<RecentHistory>),
     Looking(RecentHistory),
@@ -89,17 +89,17 @@ pub struct Peer {
     election: Election,
     own: OwnHistory,
     role: Role,
-    /// Server that the last leader named as its successor when it changed the configuration.
+    /// Successor that the previous leader named during a reconfiguration.
     named: Option<Sid>,
     is_untrusted: bool,
     reads_log: bool,
     sync_limits: SyncLimits,
-    /// Maximum time that an elected server waits for a quorum of voters to report their accepted epochs, in
-    /// milliseconds (`zookeeper.leader.maxTimeToWaitForEpoch`).
+    /// How long an elected server waits for a quorum of voters to report their accepted epochs, in milliseconds
+    /// (`zookeeper.leader.maxTimeToWaitForEpoch`).
     epoch_wait_ms_max: Option<u64>,
     /// Whether the oracle permits this server to lead alone in an ensemble with two voters.
     may_lead_alone: bool,
-    /// Whether this server prefers any other leader that has the same history.
+    /// Whether this server defers to any other candidate with the same history.
     yields: bool,
     #[cfg(feature = "faults")]
     faults: Faults,
@@ -109,16 +109,16 @@ pub struct Peer {
 #[cfg(feature = "faults")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// Value of the zxid counter at which this server hands over its leadership.
+    /// Zxid counter value at which this server hands over leadership.
     pub counter_end: Option<u32>,
-    /// Whether this server follows leaders of past epochs and, as leader, accepts followers that have accepted a later
-    /// epoch.
+    /// Whether this server ignores epoch order: it follows leaders of past epochs and, when leading, admits followers
+    /// that have accepted a later epoch.
     pub goes_back: bool,
     /// Whether this server, as leader, sends commits to followers that are still being synchronized. Java leaders do
     /// this too.
     pub commits_early: bool,
-    /// Whether this server, as leader, requests truncations like a Java leader, even to a transaction that is not in
-    /// the learner's log.
+    /// Whether this server, when leading, may ask a learner to truncate to a transaction missing from the learner's
+    /// log. Java leaders do this.
     pub truncates_anywhere: bool,
 }
 
@@ -171,8 +171,8 @@ impl Peer {
         }
     }
 
-    /// Lets this server read its log on disk for learners that need transactions no longer held in memory. The driver
-    /// must then call [`Peer::next_log_read`] after each call to any other method.
+    /// Enables reading the on-disk log for learners that need transactions no longer in memory. The driver must then
+    /// call [`Peer::next_log_read`] after every other method call.
     #[must_use]
     pub fn with_log(self) -> Self {
         Self {
@@ -188,8 +188,8 @@ impl Peer {
     }
 
     /// Limits how long an elected server waits for a quorum of voters to report their accepted epochs
-    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). After that time, the server gives up as soon as one of its
-    /// supporters looks for a leader again. Without a limit it waits as long as a quorum can still connect.
+    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Past the limit, the server gives up as soon as one of its supporters
+    /// starts a new election. Without a limit, the server waits as long as a quorum is still possible.
     #[must_use]
     pub fn with_epoch_wait(self, ms_max: Option<u64>) -> Self {
         Self {
@@ -252,7 +252,7 @@ impl Peer {
         }
     }
 
-    /// The epoch of the established leader that this server follows, or its own epoch if it is that leader.
+    /// The epoch of the established leader, whether this server is that leader or follows it.
     #[must_use]
     pub fn established(&self) -> Option<Epoch> {
         match &self.role {
@@ -262,14 +262,14 @@ impl Peer {
         }
     }
 
-    /// If the other servers have a leader that this server does not join, because this server has transactions of a
-    /// later epoch, returns the epoch of that leader.
+    /// Returns the epoch of the other servers' leader if this server refuses to join it. That happens when this server
+    /// has transactions from a later epoch.
     #[must_use]
     pub fn older_leader(&self) -> Option<Epoch> {
         self.election.older_leader()
     }
 
-    /// This server's epochs on disk, and its last transaction at the start of the last election.
+    /// This server's stored epochs, and its last zxid when the most recent election began.
     #[must_use]
     pub const fn own(&self) -> OwnHistory {
         self.own
@@ -289,7 +289,7 @@ impl Peer {
         }
     }
 
-    /// Checks time limits, and sends pings and repeated notifications when they are due.
+    /// Checks timeouts, sends pings and resends notifications when they are due.
     pub fn tick(&mut self, now: Millis, out: &mut Effects) {
         match &mut self.role {
             Role::Settling(_) => {}
@@ -320,9 +320,9 @@ impl Peer {
         out.extend(notifications.into_iter().map(Effect::Notify));
     }
 
-    /// Reports the decision of the oracle of a two-server ensemble (`oraclePath`): whether this server may lead and
-    /// commit without the other voter. Call this before the first election, and again whenever the decision changes. It
-    /// has no effect with any other number of voters.
+    /// Reports whether the oracle of a two-server ensemble (`oraclePath`) lets this server lead and commit without the
+    /// other voter. Call this before the first election and whenever the oracle's decision changes. Has no effect
+    /// unless there are exactly two voters.
     pub fn oracle_said(&mut self, may_lead_alone: bool, now: Millis, out: &mut Effects) {
         self.may_lead_alone = may_lead_alone;
         self.lead(out, |leader, _| leader.oracle_said(may_lead_alone));
@@ -348,8 +348,7 @@ impl Peer {
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
     }
 
-    /// Reports that the part of the history that was only in memory is lost. `current_epoch` is the epoch of the
-    /// history on disk.
+    /// Reports that the memory-only part of the history was lost. `current_epoch` is the epoch of the history on disk.
     pub const fn history_is_of(&mut self, current_epoch: Epoch) {
         self.own.current_epoch = current_epoch;
     }
@@ -363,8 +362,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the transaction in [`LearnerEffect::Truncate`]. The log now ends
     /// with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // Forget a truncated configuration change before anything else is logged. Later transactions may have higher
-        // zxids than the change, which would then appear to be in the log.
+        // Forget a truncated configuration change before logging anything else. Otherwise, later transactions with
+        // higher zxids would make it look as if the change were still in the log.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -417,7 +416,7 @@ impl Peer {
         });
     }
 
-    /// Reports that a learner has received more of the tree. This resets the learner's timeout, because the whole
+    /// Reports progress in sending the snapshot to a learner. This resets the learner's timeout, because the whole
     /// transfer may take longer than `initLimit`.
     pub fn learner_receives(&mut self, id: LearnerId, now: Millis) {
         match &mut self.role {
@@ -427,8 +426,8 @@ impl Peer {
         }
     }
 
-    /// Reports that more of the leader's tree has arrived. This resets the leader's timeout, because the whole transfer
-    /// may take longer than `initLimit`.
+    /// Reports progress in receiving the leader's snapshot. This resets the timeout for the leader, because the whole
+    /// transfer may take longer than `initLimit`.
     pub fn leader_sends(&mut self, now: Millis) {
         if let Role::Learning(learner, _) = &mut self.role {
             learner.tree_comes(now);
@@ -441,7 +440,7 @@ impl Peer {
         self.serve_observers(out, |observers, _, _| observers.lost(id));
     }
 
-    /// Returns whether this connection belongs to a learner that this server serves.
+    /// Returns whether this connection belongs to one of this server's learners.
     #[must_use]
     pub fn has_learner(&self, id: LearnerId) -> bool {
         match &self.role {
@@ -451,8 +450,8 @@ impl Peer {
         }
     }
 
-    /// Returns whether this server's own data may be complete. Returns `false` if the server may have lost its data and
-    /// has not received a leader's history since then.
+    /// Returns whether this server's data can be trusted. Returns `false` if the server may have lost its data and has
+    /// not received a leader's history since.
     #[must_use]
     pub const fn is_trusted(&self) -> bool {
         !self.is_untrusted
@@ -481,15 +480,15 @@ impl Peer {
     /// committed, every decision needs a quorum of both configurations.
     ///
     /// # Panics
-    /// Like [`Peer::propose`], and if an earlier change is not committed yet.
+    /// In the same cases as [`Peer::propose`], or if an earlier configuration change is still uncommitted.
     pub fn propose_reconfig(&mut self, proposal: Proposal, config: Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, effects| {
             leader.propose_reconfig(proposal, config, now, effects)
         });
     }
 
-    /// Returns the next part of the log to read for a learner, if any. Call this after each call to any other method,
-    /// and pass the result of the read to [`Peer::log_read`]. The read may be slow: only the learner waits for it.
+    /// Returns the next part of the log to read for a learner, if any. Call this after every other method call, and
+    /// pass the result of the read to [`Peer::log_read`]. A slow read delays only that learner.
     pub fn next_log_read(&mut self) -> Option<LogRead> {
         match &mut self.role {
             Role::Leading(leader) => leader.next_log_read(),
@@ -510,15 +509,15 @@ impl Peer {
         }
     }
 
-    /// Hands over the leadership. The leader stops, with [`Effect::Settle`], as soon as all proposals are committed and
-    /// have reached every follower, or after one tick at the latest. Propose nothing after this call
-    /// ([`Leader::is_handing_over`]). A server that does not lead ignores the call and may stop at any time.
+    /// Hands over leadership. The leader steps down with [`Effect::Settle`] once all proposals are committed and have
+    /// reached every follower, or after one tick at the latest. Do not propose anything after this call
+    /// ([`Leader::is_handing_over`]). A non-leader ignores the call and may stop at any time.
     pub fn hand_over(&mut self, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.hand_over(now, effects));
     }
 
-    /// Starts a sync for a client. [`LeaderEffect::Synced`] follows once all earlier proposals are committed and a
-    /// quorum has confirmed, after this call, that this server still leads.
+    /// Starts a sync for a client. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed and a
+    /// quorum has confirmed that this server still leads. Only confirmations after this call count.
     pub fn sync(&mut self, id: SyncId, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.sync(id, effects));
     }
@@ -593,8 +592,8 @@ impl Peer {
         self.learn(out, |learner, effects| learner.connected(config, now, effects));
     }
 
-    /// Reports a message from the leader. `config` is the configuration that the message contains, if any. `NEWLEADER`
-    /// contains one, and so does a transaction that changes the configuration.
+    /// Reports a message from the leader. `config` is the configuration carried by the message, if any. `NEWLEADER` and
+    /// reconfiguration transactions carry one.
     pub fn leader_said(
         &mut self,
         message: LeaderMessage<Bytes>,

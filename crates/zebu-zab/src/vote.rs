@@ -1,4 +1,4 @@
-//! Votes. A vote names the leader that a server proposes, and the epoch and zxid by which proposals are compared.
+//! Votes. A vote names a candidate for leader, with the epoch and zxid used to rank candidates.
 
 use core::cmp::Ordering;
 
@@ -38,21 +38,21 @@ impl Vote {
     }
 }
 
-/// A vote received from a server, with the state of that server.
+/// A vote received from a server, together with the sender's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ballot {
     pub(crate) vote: Vote,
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender's release updates the epoch of its vote when a leader is established (format version above
-    /// 0).
+    /// Whether the sender runs a release that updates the epoch in its vote once a leader is established (format
+    /// version above 0).
     pub(crate) is_versioned: bool,
 }
 
 impl Ballot {
-    /// Returns whether two votes name the same leader and epoch. The members of an established ensemble may remember
-    /// different rounds and zxids from the election, so these are compared only during an election.
+    /// Returns whether two votes name the same leader and epoch. Rounds and zxids are compared only during an election,
+    /// because members of an established ensemble may remember different values.
     ///
     /// Source: `Vote.equals`.
     pub(crate) fn agrees(&self, other: &Self) -> bool {

@@ -1,5 +1,5 @@
-//! Measures ensembles of three servers on one machine: the throughput, latency and CPU time of all servers together,
-//! how long writes fail after the leader is lost, and how fast a follower without data receives a million znodes.
+//! Measures three-server ensembles on one machine: overall throughput, latency and CPU time, write downtime after
+//! losing the leader, and how fast an empty follower receives a million znodes.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -212,11 +212,12 @@ fn speed(bench: &Bench, results: &mut Results) -> Result<()> {
     contender.stop(STOPS_WITHIN)
 }
 
-/// Rate of the background writes, per second, while a follower receives its data. The writes are sent in batches.
+/// Background writes per second while a follower is synchronizing. The writes are sent in batches.
 const WRITES_PER_SECOND: u32 = 5000;
 const BATCHES_PER_SECOND: u32 = 100;
 
-/// Deletes the data of a follower, and measures how long it takes to receive a million znodes while clients write.
+/// Wipes a follower's data, and measures how long the follower takes to receive a million znodes while clients are
+/// writing.
 fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     let (mut ensemble, leader) = start(bench, seat)?;
     let follower = (leader + 1) % usize::from(SERVERS);
@@ -314,7 +315,7 @@ fn write_until(address: SocketAddr, is_over: &AtomicBool) -> Result<Vec<(Instant
 
 /// Kills, stops or freezes the leader. Returns the time until a write is acknowledged again.
 fn failover(bench: &Bench, seat: Seat, loss: Loss) -> Result<Duration> {
-    /// Time limit for one attempt to write. A server that has not yet noticed the loss of the leader does not reply.
+    /// Timeout for one write attempt. A server does not reply until it has noticed that the leader is gone.
     const ATTEMPT: Duration = Duration::from_millis(250);
     const PAUSE: Duration = Duration::from_millis(1);
     const GIVE_UP: Duration = Duration::from_secs(120);

@@ -1,4 +1,4 @@
-//! The machine and the software versions on which the benchmark results depend.
+//! The machine and software versions used for a benchmark run.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -13,13 +13,12 @@ use serde::Serialize;
 
 use zebu_testkit::workspace::Workspace;
 
-/// Number of writes that the disk probe makes. A few hundred are enough for a median, and take only a fraction of a
-/// second.
+/// Number of writes in the disk probe. A few hundred are enough for a median, and take only a fraction of a second.
 const PROBE_WRITES: usize = 200;
 /// Size in bytes of each write in the disk probe: one page.
 const PROBE_BYTES: usize = 4096;
 
-/// The machine and the software versions on which the benchmark results depend.
+/// The machine and software versions used for a benchmark run.
 #[derive(Clone, Debug, Serialize)]
 pub struct Environment {
     /// Date and time of the run, in UTC.

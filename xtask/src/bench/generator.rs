@@ -37,7 +37,7 @@ pub struct Target {
     pub pid: u32,
 }
 
-/// Results of a load run: the fields of the generator's output that are used here.
+/// Results of a load run. Contains only the fields needed from the generator's output.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Outcome {
     /// Replies per second.
@@ -52,7 +52,7 @@ pub struct Outcome {
     pub tls: Option<String>,
 }
 
-/// Results of a run in which clients connect again and again.
+/// Results of a run in which clients repeatedly reconnect.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Arrivals {
     /// New sessions per second.
@@ -97,8 +97,8 @@ impl Generator {
         }
     }
 
-    /// Returns a generator whose [`Generator::load`] and [`Generator::arrivals`] use TLS. The folder must contain the
-    /// certificate of the authority (`ca.pem`), and the generator's own certificate and key (`client.pem`).
+    /// Returns a generator that uses TLS for [`Generator::load`] and [`Generator::arrivals`]. The folder must contain
+    /// the CA certificate (`ca.pem`) and the generator's own certificate and key (`client.pem`).
     #[must_use]
     pub fn with_tls(&self, certificates: &Path) -> Self {
         Self {
@@ -135,7 +135,7 @@ impl Generator {
         run(&mut command)
     }
 
-    /// Lets 32 clients connect, open a session and close it, again and again.
+    /// Runs 32 clients that repeatedly connect, open a session and close it.
     ///
     /// # Errors
     /// When a client gets no session.
@@ -152,7 +152,7 @@ impl Generator {
         run(&mut command)
     }
 
-    /// Writes 100 bytes at a fixed rate, over eight connections.
+    /// Sends 100-byte writes at a fixed rate over eight connections.
     ///
     /// # Errors
     /// See [`Generator::load`].
@@ -170,8 +170,8 @@ impl Generator {
         run(&mut command)
     }
 
-    /// Causes `work` on a server. Returns the longest time that another client waited for a reply during the work and
-    /// the following `seconds`, in milliseconds.
+    /// Runs the workload `work` on a server. Returns the worst latency seen by an unrelated client, in milliseconds.
+    /// Measuring continues for `seconds` after the workload ends.
     ///
     /// # Errors
     /// See [`Generator::load`].
@@ -182,11 +182,11 @@ impl Generator {
         Ok(all.iter().map(|waits| waits.max_ms).fold(0.0, f64::max))
     }
 
-    /// Connects stand-ins for observers to the quorum port of an idle leader whose last transaction is `zxid`. Returns
-    /// the smallest number of transactions that a reading stand-in has received after `seconds`.
+    /// Connects mock observers to the quorum port of an idle leader whose last transaction is `zxid`. Some read their
+    /// connection and some stall. After `seconds`, returns how many transactions the slowest reader has received.
     ///
     /// # Errors
-    /// When a reading stand-in loses its connection.
+    /// When a mock observer that keeps reading loses its connection.
     pub fn observers(&self, leader: SocketAddr, zxid: i64, [reading, stalled]: [u16; 2], seconds: u32) -> Result<i64> {
         let mut command = self.command("observers", &leader.to_string());
         for (option, value) in [
@@ -235,8 +235,8 @@ impl Generator {
         Ok(tree.znodes_per_second)
     }
 
-    /// Starts a generator process that tries to open a session until the server accepts one. Call this just before
-    /// starting the server.
+    /// Starts a generator process that keeps trying to open a session until it succeeds. Call this just before starting
+    /// the server.
     ///
     /// # Errors
     /// When the generator cannot be started.
@@ -294,7 +294,7 @@ struct Served {
     served_at_unix_us: u64,
 }
 
-/// A generator process that is waiting for the first session with a server.
+/// A generator process waiting for a server to grant its first session.
 #[derive(Debug)]
 pub struct StartWatch {
     child: Child,

@@ -104,8 +104,8 @@ impl<'a> Life<'a> {
 
     /// Measures the memory of the idle server. For a JVM, measures it again after a full garbage collection.
     ///
-    /// The amount of uncollected garbage says little about how much memory a JVM needs, so zebu's single figure is
-    /// compared with both of Java's.
+    /// A JVM's memory use includes garbage, which says little about its real needs. Zebu's figure is therefore compared
+    /// with Java's both before and after the collection.
     fn memory(&mut self, when: &str) -> Result<()> {
         let group = format!("memory, {when}");
         let product = self.bench.product(self.seat);
@@ -164,8 +164,8 @@ impl<'a> Life<'a> {
         Ok(())
     }
 
-    /// Checks that a restart lost no znodes: compares the number that the server reports and, if `read_back` is set,
-    /// reads every znode.
+    /// Checks that a restart lost no znodes: verifies the reported znode count and, if `read_back` is set, reads every
+    /// znode.
     fn verify(&mut self, read_back: bool) -> Result<()> {
         let address = self.running_ref()?.address();
         let answer = four_letter_word(address, "srvr")?;

@@ -45,14 +45,14 @@ pub fn collect_garbage(pid: u32) -> Result<f64> {
 
 /// Waits until all given processes are idle, for at most 15 seconds.
 ///
-/// First flushes all pending disk writes, so that they do not slow down the next server's own writes.
+/// Flushes all pending disk writes first, so that they do not slow down the next server.
 ///
 /// # Errors
 /// When a process has exited.
 pub fn settle(pids: &[u32]) -> Result<()> {
     const LOOK: Duration = Duration::from_millis(300);
-    /// The processes count as idle if they use at most this much CPU time during an interval: one clock tick, which is
-    /// 3 % of a core. An idle JVM uses less.
+    /// Maximum CPU time per interval for the processes to count as idle: one clock tick, or 3 % of a core. An idle JVM
+    /// uses less.
     const QUIET_TICKS: u64 = 1;
     const LIMIT: Duration = Duration::from_secs(15);
 
@@ -71,8 +71,8 @@ pub fn settle(pids: &[u32]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number of bytes that a process has received over its connection to this remote port. The number comes
-/// from the kernel and is read with `ss` from iproute2.
+/// Returns how many bytes a process has received on its connection to the given remote port. Reads the kernel's counter
+/// with `ss` from iproute2.
 ///
 /// # Errors
 /// When `ss` fails, or the process has no such connection.
@@ -103,8 +103,8 @@ fn all_ticks(pids: &[u32]) -> Result<u64> {
     pids.iter().map(|&pid| cpu_ticks(pid)).sum()
 }
 
-/// Returns the CPU time of a process in ticks of 10 ms: the sum of fields 14 and 15 of its `stat` file, counted from 1.
-/// Skips field 2 first, because it is the process name in parentheses and may contain spaces.
+/// Returns a process's CPU time in 10 ms ticks: the sum of fields 14 and 15 (1-based) of its `stat` file. Parsing
+/// starts after field 2, the process name in parentheses, which may contain spaces.
 fn cpu_ticks(pid: u32) -> Result<u64> {
     let stat = read(pid, "stat")?;
     let (_, fields) = stat.rsplit_once(')').context("no name in /proc/<pid>/stat")?;

@@ -18,7 +18,7 @@ pub enum Better {
     Higher,
     /// Lower values are better, as for time and memory.
     Lower,
-    /// Neither lower nor higher values are better, because the figure describes the measurement rather than a server.
+    /// The figure is informational: it describes the measurement rather than a server's performance.
     Neither,
 }
 
@@ -42,8 +42,8 @@ struct Row {
     metric: Metric,
     baseline: Vec<f64>,
     contender: Vec<f64>,
-    /// For each pair of measurements, the factor by which the contender is better than the baseline. Empty if neither
-    /// higher nor lower values are better.
+    /// How many times better the contender is than the baseline, for each pair of measurements. Empty for informational
+    /// metrics.
     ratios: Vec<f64>,
     /// Median of `ratios`, if there are any.
     median_ratio: Option<f64>,
@@ -62,7 +62,7 @@ impl Row {
     }
 }
 
-/// All measurements, with the metrics in the order of their first measurement.
+/// All measurements, with the metrics in the order they were first measured.
 #[derive(Clone, Debug, Default)]
 pub struct Results {
     rows: Vec<Row>,
@@ -96,7 +96,7 @@ impl Results {
     }
 }
 
-/// A benchmark run: its results, and the machine, software and settings that they depend on.
+/// A benchmark run: its results, and the machine, software and settings used.
 #[derive(Clone, Debug)]
 pub struct Record {
     /// The machine and its software versions.
@@ -158,7 +158,7 @@ impl Record {
         text
     }
 
-    /// Writes the table and the JSON into this folder. Returns the common name of the two files, without the extension.
+    /// Writes the table and the JSON into this folder. Returns the base name shared by the two files.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -183,8 +183,8 @@ impl Record {
         Ok(stem)
     }
 
-    /// Returns all rows, including the ratios between contender and baseline. Rows of the same group are moved next to
-    /// the group's first row.
+    /// Returns all rows, including the ratios between contender and baseline. Rows of the same group are kept together,
+    /// starting at the position of the group's first row.
     fn rows(&self) -> Vec<Row> {
         let mut rows: Vec<Row> = self.results.rows.iter().cloned().map(Row::complete).collect();
         rows.sort_by_key(|row| {
@@ -219,7 +219,7 @@ pub fn spread(values: &[f64]) -> String {
     }
 }
 
-/// Formats a value with three significant digits, or with all digits before the decimal point if there are more.
+/// Formats a value with three significant digits, but never drops digits before the decimal point.
 fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

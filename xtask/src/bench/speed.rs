@@ -1,7 +1,6 @@
 //! Throughput, latency and CPU time under load.
 //!
-//! Both servers run during all measurements, so the JVM is warm when it is measured. The server that is not being
-//! measured is idle.
+//! Both servers keep running throughout, so the JVM stays warm. One server idles while the other is measured.
 
 use anyhow::Result;
 

@@ -1,5 +1,5 @@
 //! Measures whether some clients or observers can hold up the others. Only zebu is measured, because the figures are
-//! compared with limits and not with Java ZooKeeper.
+//! checked against fixed limits rather than against Java ZooKeeper.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -16,8 +16,8 @@ use super::procfs::{Memory, settle};
 use super::report::spread;
 use super::{Bench, Seat, ensemble, say};
 
-/// Work that grows with what clients have: its description, its argument for the generator, and the number of seconds
-/// that the server needs for it after the clients are done.
+/// Workloads whose cost grows with the amount of client state. Each entry has a description, the generator's argument,
+/// and how many seconds the server stays busy after the clients finish.
 const WORK: [(&str, &str, u32); 3] = [
     ("10 million watches are set and end", "watches:10000000", 13),
     ("100,000 sessions are opened and expire", "sessions:100000", 13),
@@ -28,13 +28,13 @@ const WORK: [(&str, &str, u32); 3] = [
     ),
 ];
 const CHILDREN: u32 = 2_000_000;
-/// Session timeout. It is longer than the time to open all sessions, so they all exist at the same time.
+/// Session timeout. Long enough that no session expires before the last one is opened.
 const SESSION_MS: u32 = 10_000;
 
 const READING_OBSERVERS: u16 = 20;
 const STALLED_OBSERVERS: u16 = 10;
 const WRITES_PER_SECOND: u32 = 20_000;
-/// How long the stand-ins stay connected in addition to the time of the load, in seconds.
+/// Extra time that the mock observers stay connected beyond the duration of the load, in seconds.
 const MARGIN_SECONDS: u32 = 3;
 
 /// Runs all measurements, and returns their tables.
@@ -92,8 +92,8 @@ fn observers(bench: &Bench) -> Result<String> {
     Ok(table)
 }
 
-/// Writes to the leader of a new ensemble at a fixed rate. Returns the leader's peak memory in MiB, and the 99th
-/// percentile of the latencies in milliseconds.
+/// Writes to the leader of a new ensemble at a fixed rate. Returns the leader's peak memory in MiB and the 99th
+/// percentile latency in milliseconds.
 fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
     let seconds = bench.plan.steady_seconds;
     let (mut ensemble, leader) = start(bench, seconds)?;
@@ -128,8 +128,8 @@ fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
     Ok((Memory::of(pid)?.peak_rss_mib, outcome.latency_us.p99 / 1000.0))
 }
 
-/// Starts three voters. They tolerate silence for longer than `seconds`, so only the leader's bound for memory ends the
-/// connection of a stalled observer.
+/// Starts three voters with a sync timeout longer than `seconds`, so a stalled observer is disconnected only when the
+/// leader reaches its memory limit.
 fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
     let mut setup = ensemble::setup(bench);
     setup.sync_limit_ticks = seconds;

@@ -1,7 +1,7 @@
 //! Throughput, latency and CPU time with TLS, and the number of clients that can connect per second.
 //!
-//! Servers and load generator identify themselves by certificate, as ZooKeeper's settings require by default. No
-//! connection resumes an earlier TLS session.
+//! The servers and the load generator all authenticate with certificates, as ZooKeeper requires by default. TLS
+//! sessions are never resumed.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Causes random server faults, determined by a seed.
+//! Injects random server faults, determined by a seed.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -17,7 +17,7 @@ use zebu_testkit::ensemble::network::{Cut, Network};
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 
-/// Time limit for a server to stop on request. On a loaded machine, a Java server has taken 2 seconds.
+/// Time limit for a server to stop on request. Java servers have been seen to take 2 seconds on a loaded machine.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Time limit for all servers to serve clients again after the last fault has ended. It covers an election, a
 /// synchronization, and the start of JVMs on a loaded machine.
@@ -56,7 +56,7 @@ pub enum Fault {
     FillDisk,
 }
 
-/// The faults to choose from. A fault is listed several times to make it more likely.
+/// The faults to choose from. Repeated entries make a fault more likely.
 const CHOICE: [Fault; 20] = [
     Fault::Kill,
     Fault::Kill,
@@ -80,7 +80,7 @@ const CHOICE: [Fault; 20] = [
     Fault::FillDisk,
 ];
 
-/// The servers of a run, with everything needed to cause faults.
+/// The servers of a run, with everything needed to inject faults.
 #[derive(Debug)]
 pub(super) struct Faults {
     ensemble: Ensemble,
@@ -89,14 +89,13 @@ pub(super) struct Faults {
     random: Random,
     start: Instant,
     timeline: File,
-    /// Servers whose disk was filled since the last time that all servers served clients. A full disk is a valid reason
-    /// for a server to exit.
+    /// Servers whose disk has been filled since the ensemble was last healthy. These servers are allowed to exit.
     full: BTreeSet<usize>,
     /// Time at which the last fault ended.
     healed: Instant,
     /// Factor by which to shorten the pauses between faults.
     haste: u32,
-    /// The allowed faults. A fault is listed several times to make it more likely.
+    /// The allowed faults. Repeated entries make a fault more likely.
     choice: Vec<Fault>,
     figures: Figures,
 }
@@ -104,9 +103,9 @@ pub(super) struct Faults {
 /// Statistics about the faults and how the servers recovered.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Figures {
-    /// Number of times that each fault was caused, in the order of first use.
+    /// How often each fault was injected, in order of first use.
     pub(super) faults: Vec<(String, u32)>,
-    /// For each group of faults, the time from its end until all servers served clients again.
+    /// Recovery time after each group of faults: how long it took until all servers served clients again.
     pub(super) recoveries: Vec<Duration>,
     /// Zebu servers that exited unexpectedly, or did not serve clients again after the faults. Each of them is a
     /// violation.
@@ -165,7 +164,7 @@ impl Faults {
         &self.figures
     }
 
-    /// Causes faults for the given time, and then undoes all of them.
+    /// Injects faults for the given time, and then undoes all of them.
     ///
     /// # Errors
     /// When the test harness itself fails.
@@ -182,7 +181,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Causes one to three overlapping faults, and then undoes them.
+    /// Injects one to three overlapping faults, and then undoes them.
     fn round(&mut self) -> Result<()> {
         let count = 1 + self.random.below(5) / 2;
         for _ in 0..count {
@@ -194,7 +193,7 @@ impl Faults {
         // Some faults last longer than the session timeout.
         let hold_ms = if self.random.once_in(5) { 8000 } else { 3500 };
         self.sleep(200, hold_ms);
-        // Repair the network either before or after the stopped servers start again, chosen at random.
+        // Choose at random whether to repair the network before or after restarting the stopped servers.
         if self.random.once_in(2) {
             self.log("the network is whole");
             self.network.heal()?;
@@ -203,8 +202,7 @@ impl Faults {
         self.end_all()
     }
 
-    /// Picks the server for the next fault: in half of the cases the leader, otherwise a random server. Returns its
-    /// index.
+    /// Returns the index of the next fault's target: the leader half of the time, otherwise a random server.
     fn target(&mut self) -> usize {
         if self.random.once_in(2)
             && let Some(leader) = self.ensemble.leader()
@@ -231,9 +229,9 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Returns the index of the server whose disk to fill: `target` if it is a zebu server, otherwise the next zebu
-    /// server, or `target` if there is none. A Java server repeats a failed write before it exits, and appends it to
-    /// the part that was already written. It may then never start again ("Unreasonable length" in its own log).
+    /// Returns the index of the server whose disk to fill: the first zebu server starting from `target`, or `target` if
+    /// there is none. Java servers are avoided because they retry a failed write before exiting, appending it to the
+    /// partial write. Such a server may never start again ("Unreasonable length" in its own log).
     fn with_full_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
@@ -374,8 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // Restart servers so that the run can continue. If a zebu server needs this restart, it counts as a
-            // violation.
+            // Restart servers so that the run can continue. Having to restart a zebu server counts as a violation.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();
@@ -407,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts servers that exited only after the faults had ended, because their disk had been full. Returns whether
-    /// there were any.
+    /// Restarts servers that exited late, after the faults had ended, as a result of a full disk. Returns whether there
+    /// were any.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

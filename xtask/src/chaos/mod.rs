@@ -1,10 +1,9 @@
-//! `cargo xtask chaos`: randomly kills, pauses and partitions the servers of an ensemble and fills their disks while
-//! clients work, and then checks the clients' histories.
+//! `cargo xtask chaos`: randomly kills, pauses and partitions the servers of an ensemble under load, and fills their
+//! disks. Then checks the clients' histories.
 //!
-//! The seed determines the order of the faults ([`faults`]) and the requests of the clients. Their timing depends on
-//! the machine, so a run with the same seed reproduces the kind of failure but not its exact moment.
-//! [`zebu_testkit::check`] checks the histories. [`zebu_testkit::plant`] inserts violations into them to prove that the
-//! checker finds them.
+//! The seed determines the order of the faults ([`faults`]) and the clients' requests. Timing depends on the machine,
+//! so the same seed reproduces the kind of failure but not its exact moment. [`zebu_testkit::check`] checks the
+//! histories. [`zebu_testkit::plant`] inserts deliberate violations to prove that the checker catches them.
 //!
 //! The whole run is isolated in its own namespaces ([`zebu_testkit::ensemble::isolation`]).
 
@@ -170,7 +169,7 @@ fn programs(text: &str, servers: usize) -> Result<Vec<Product>> {
     Ok(listed.into_iter().cycle().take(servers).collect())
 }
 
-/// Returns a seed from the clock that is short enough to type.
+/// Returns a clock-based seed that is short enough to type.
 fn new_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let nanos = u64::try_from(now.as_nanos()).unwrap_or(0);

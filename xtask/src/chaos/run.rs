@@ -1,4 +1,4 @@
-//! Performs one chaos run: starts servers and clients, causes faults, and checks the results.
+//! Performs one chaos run: starts servers and clients, injects faults, and checks the results.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -87,15 +87,16 @@ struct Findings {
     trees: Vec<tree::Tree>,
     /// Violations that do not show in the clients' histories, such as a server that exited.
     violations: Vec<Violation>,
-    /// Faults of Java servers, which are only reported. In a zebu server, they would be violations.
+    /// Misbehavior by Java servers, which is reported but does not fail the run. The same behavior by zebu would be a
+    /// violation.
     odd: Vec<String>,
     /// Lines that summarize the run.
     summary: Vec<String>,
     all_zebu: bool,
 }
 
-/// Exits this process on a signal. The first process of a namespace receives only signals that it handles. When it
-/// exits, the kernel kills all other processes in the namespace.
+/// Installs signal handlers that exit this process. The first process in a namespace receives only the signals it
+/// handles. When that process exits, the kernel kills the rest of the namespace.
 fn end_at_signals() -> Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot listen to signals")?;
     thread::spawn(move || {
@@ -305,7 +306,7 @@ fn planted(findings: &Findings, options: &Options) -> Result<bool> {
                 found.push(plant.name());
             }
             Ok(what) => missed.push(format!("{} ({what})", plant.name())),
-            // A short history may have no position where this violation can be inserted, so skip it.
+            // A short history may have no suitable place for this violation. If so, skip the violation.
             Err(error) if options.plant.is_none() => unplaced.push(format!("{} ({error})", plant.name())),
             Err(error) => return Err(error),
         }

@@ -5,8 +5,8 @@
 //! the old digest. Each server that loads the snapshot compares the tree with this digest
 //! (`DataTree.compareSnapshotDigests`) and counts a mismatch.
 //!
-//! If the digest is newer than the zxid in the snapshot's name, the server makes this comparison later, when it replays
-//! the digest's transaction from the log. The log contains the same digest, so the server counts a second mismatch
+//! If the digest is newer than the zxid in the snapshot's name, the comparison is deferred until the server replays
+//! that transaction from the log. The log contains the same digest, so the server counts a second mismatch
 //! (`DataTree.compareDigest`). Replaying the rest of the log completes the tree, and all later digests match.
 
 use std::fs;
@@ -15,13 +15,13 @@ use std::path::Path;
 
 use super::wire;
 
-/// The last transaction in the tree of a snapshot, and the last one that the snapshot's digest includes.
+/// The last transaction in a snapshot's tree, and the last transaction covered by the snapshot's digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Snapshot {
     /// The last transaction in the tree: the `pzxid` of the root, because each transaction of a
     /// [`super::history::History`] creates a child of the root.
     last: i64,
-    /// Zxid of the last transaction that the digest includes.
+    /// Zxid of the last transaction covered by the digest.
     digest: i64,
 }
 

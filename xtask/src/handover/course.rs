@@ -1,5 +1,4 @@
-//! Keeps track of the state that the member under test must have, and runs this member with a simulated leader or
-//! follower.
+//! Tracks the expected state of the member under test, and runs the member against a simulated leader or follower.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,18 +15,18 @@ use crate::process::four_letter_word;
 /// Time limit for a member to apply a few transactions. This normally takes milliseconds; the limit allows for a loaded
 /// machine.
 const AGREE_WITHIN: Duration = Duration::from_secs(20);
-/// Time after which a member that may have overlooked a commit receives another one.
+/// How long to wait before sending another commit to wake a member that may have missed the previous one.
 const WAKE_AFTER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
-/// What a member has acknowledged to other servers. It must still be true after any crash.
+/// What a member has acknowledged to other servers. These promises must survive any crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
-    /// The epoch that the member has accepted. It must refuse leaders of earlier epochs.
+    /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
     pub(super) accepted: u32,
-    /// The member has claimed to have the history of this epoch's leader.
+    /// The epoch whose leader's history the member has claimed to have.
     pub(super) current: u32,
-    /// The member has claimed to have all transactions up to this one.
+    /// The zxid up to which the member has claimed to have all transactions.
     pub(super) last: i64,
 }
 
@@ -39,7 +38,7 @@ pub(super) struct Knowledge {
     /// Lists of uncommitted transactions that only the member may have. Each list is stored with the number of
     /// committed transactions before it.
     tails: Vec<(usize, Vec<i64>)>,
-    /// The last transaction before each epoch that has had a leader.
+    /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
     pub(super) promise: Promise,
 }
@@ -53,18 +52,17 @@ type Place = (usize, usize);
 pub(super) struct Counters {
     /// The client port.
     pub(super) client: SocketAddr,
-    /// Number of mismatches that the member counts each time it loads the directory, although the tree is correct
-    /// ([`super::alarm`]).
+    /// Number of false digest mismatches that the member counts each time it loads the directory ([`super::alarm`]).
     pub(super) false_alarms: u64,
-    /// Whether the member may apply a commit only when the next one arrives. In Java ZooKeeper 3.8.0, the thread that
-    /// applies commits can go to sleep just after one was queued (ZOOKEEPER-4537).
+    /// Whether the member might not apply a commit until the next one arrives. In Java ZooKeeper 3.8.0, the commit
+    /// thread can go to sleep just after a commit is queued (ZOOKEEPER-4537).
     pub(super) overlooks_commits: bool,
 }
 
 /// The steps of one run of a member, in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
-    /// Number of transactions committed without the member, during the two previous epochs.
+    /// Number of transactions committed in the member's absence during the two previous epochs.
     pub(super) missed: u32,
     /// Synchronization method. `None` selects the method that a real leader would use.
     pub(super) way: Option<Way>,
@@ -117,7 +115,7 @@ impl Knowledge {
         })
     }
 
-    /// Checks that the state reported by a member after a start contains everything that it has acknowledged.
+    /// Checks that a restarted member still reports everything it has acknowledged.
     ///
     /// # Errors
     /// If the member has lost acknowledged data, or could win an election with a history that it does not have.
@@ -169,7 +167,7 @@ impl Knowledge {
 
     /// Selects the synchronization method that a real leader would use.
     fn way(&self, place: Place) -> Way {
-        // A leader sends TRUNC only if no committed transactions replace the removed ones.
+        // A leader sends TRUNC only if it has no committed transactions to send after the truncation point.
         if place.1 > 0 && !self.history.after(place.0).is_empty() {
             Way::Tree
         } else {
@@ -204,8 +202,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Acts as the leader of a newly started member for one run, and checks the member. While waiting, calls `look`,
-    /// which must fail if the member has exited.
+    /// Leads a newly started member for one run, and checks the member's state. While waiting, calls `look`, which must
+    /// fail if the member has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,
@@ -251,7 +249,7 @@ impl Knowledge {
     /// Waits until the member has applied all transactions, and compares the trees by digest. If the member's tree is
     /// wrong, the member counts a mismatch for each transaction.
     ///
-    /// While the member lacks nodes, further transactions are committed over `waker`, if there is one.
+    /// If `waker` is given, commits extra transactions over that connection until the member has caught up.
     fn agree(
         &mut self,
         counters: Counters,

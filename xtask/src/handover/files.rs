@@ -1,8 +1,8 @@
-//! A model of a server's data folder. It replays the server's system calls and computes the files that a crash leaves.
+//! A model of a server's data folder. Replays the server's system calls to compute which files a crash would leave.
 //!
-//! If a process is killed, the effects of all its system calls remain. After a power failure, only synced data is
-//! certain to remain: the bytes of a file after an fsync of the file, and its name after an fsync of the folder.
-//! Unsynced data may or may not remain, so a directory can contain new file names without the bytes, or the reverse.
+//! If a process is killed, the effects of all its system calls survive. After a power failure, only synced data is sure
+//! to survive: a file's contents need an fsync of the file, and its name needs an fsync of the folder. Unsynced data
+//! may or may not survive, so a new file can keep its name but lose its contents, or the reverse.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result, bail};
 pub(super) enum Loss {
     /// The process was killed, and all completed writes remain.
     Nothing,
-    /// The process was killed during a large write, and the first half of it remains.
+    /// The process was killed during a large write, and only the first half was written.
     HalfWritten,
     /// The power failed, and all unsynced data is lost.
     Unsynced,
@@ -108,7 +108,7 @@ impl Image {
     }
 }
 
-/// Number that identifies a file or folder independently of its names.
+/// Id of a file or folder, independent of its names.
 pub(super) type Inode = usize;
 
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! A simulated follower. It gives the member under test a quorum, so the member can lead.
+//! A simulated follower that gives the member under test the quorum it needs to lead.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.Learner`; the order of packets was observed on the wire.
 

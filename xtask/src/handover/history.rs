@@ -1,8 +1,8 @@
 //! The committed transactions of an ensemble, with the expected digest of the tree after each of them.
 //!
-//! Each transaction creates one node below the root, named after its zxid. The digest in a transaction covers the whole
-//! tree. A member that lacks an earlier transaction, or still has a removed one, therefore counts a mismatch at the
-//! next transaction.
+//! Each transaction creates one child of the root, named after the transaction's zxid, and carries a digest of the
+//! whole tree. If a member misses a transaction or keeps a truncated one, it therefore counts a mismatch at the next
+//! transaction.
 //!
 //! Formats: `jute` records `TxnHeader`, `CreateTxn`, `TxnDigest`; `org.apache.zookeeper.server.DigestCalculator`.
 
@@ -10,16 +10,16 @@ use std::sync::Arc;
 
 use super::wire;
 
-/// Type number of a transaction that creates a node.
+/// Opcode of a transaction that creates a node.
 const CREATE: i32 = 1;
 /// Version of the digest algorithm that ZooKeeper has used since 3.6.
 const DIGEST_VERSION: i32 = 2;
-/// Id of the session that creates every transaction. Its client is connected to another member.
+/// Session id used in every transaction. The session's client is connected to another member.
 const SESSION: i64 = 0x0100_0000_0000_0001;
 /// Key that stands for the open ACL in a snapshot. The open ACL gives everyone all permissions.
 const OPEN_ACL: i64 = -1;
-/// Number of times that the zxid is repeated in a node's data. The repetitions make a transaction longer than a disk
-/// sector, so that a write can be interrupted in the middle of it.
+/// How many times the zxid is repeated in a node's data. This makes a transaction longer than a disk sector, so that it
+/// can be partially written.
 const DATA_REPEATS: usize = 70;
 /// Timestamp of every transaction. Servers accept any value.
 const TIME_MS: i64 = 1_700_000_000_000;
@@ -67,8 +67,8 @@ impl History {
         BUILT_IN.len() + 1 + self.txns.len()
     }
 
-    /// Returns the number of transactions up to `zxid`, or `None` if no member can have a history that ends there. A
-    /// zxid with counter 0 starts an epoch and is not a transaction.
+    /// Returns the number of transactions up to `zxid`, or `None` if no member's history can end there. A zxid with
+    /// counter 0 starts an epoch and is not a transaction.
     pub(super) fn position(&self, zxid: i64) -> Option<usize> {
         let position = self.txns.partition_point(|txn| txn.zxid <= zxid);
         let last = position.checked_sub(1).map_or(0, |index| self.txns[index].zxid);

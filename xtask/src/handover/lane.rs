@@ -21,7 +21,7 @@ use crate::ports;
 use crate::random::Random;
 use crate::server::Product;
 
-/// The kind of fault that is reported if a server does not start.
+/// Fault kind reported when a server does not start.
 const REFUSED: &str = "refused";
 
 /// How many times to restart a failed server on the same files.
@@ -54,10 +54,10 @@ pub(super) struct JavaAlone {
 }
 
 impl JavaAlone {
-    /// Returns whether a fault does not count against zebu, because Java ZooKeeper also fails on the same directory.
+    /// Returns whether a fault is excused because Java ZooKeeper also fails on the same directory.
     ///
-    /// A refusal to start is excused only if every Java release fails, and at least one of them in some other way. Any
-    /// other fault is excused if a Java release has the same kind of fault.
+    /// A refusal to start is excused only if all Java releases fail and at least one fails for a reason other than
+    /// refusing. Any other fault is excused if a Java release has the same kind of fault.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -68,7 +68,7 @@ impl JavaAlone {
     }
 }
 
-/// Total results for all crashes of one recorded run. Servers are started on the files that each crash leaves.
+/// Combined results of starting servers after each crash of one recorded run.
 #[derive(Default)]
 struct Verdict {
     tally: Tally,
@@ -76,7 +76,7 @@ struct Verdict {
     excused: usize,
     /// Kinds of faults that have already been reported in full.
     known: BTreeSet<String>,
-    /// Number of faults whose kind was already reported. Their details are only in the log.
+    /// Number of further faults of an already reported kind. Their details appear only in the log.
     alike: usize,
 }
 
@@ -144,8 +144,8 @@ impl<'a> Lane<'a> {
         verdict.tally
     }
 
-    /// Records a scenario. Returns every crash that could have interrupted it, and what is known about the member at
-    /// its end.
+    /// Records a scenario. Returns every crash that could have interrupted it, and what is known about the member
+    /// afterwards.
     fn recorded(&mut self, scenario: &Scenario, product: Product) -> Result<(Vec<Crash>, Knowledge)> {
         let home = self.home();
         let mut knowledge = Knowledge::default();
@@ -247,8 +247,8 @@ impl<'a> Lane<'a> {
         is_new
     }
 
-    /// Restarts a failed server several times on the same files, to find out whether it always fails with them. Keeps
-    /// the files.
+    /// Restarts a failed server several times on the same files, to see whether the failure is reproducible. Keeps the
+    /// files.
     fn repeat(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &Knowledge) {
         let mut fails = |_: &usize| self.live(lines, product, image, &mut knowledge.clone()).is_err();
         let failed = (0..REPETITIONS).filter(|at| fails(at)).count();
@@ -265,7 +265,7 @@ impl<'a> Lane<'a> {
         ));
     }
 
-    /// Starts a server on a directory, checks it, and returns the directory that it leaves.
+    /// Starts a server on a directory and checks the server. Returns the resulting directory.
     fn live(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &mut Knowledge) -> Result<Image> {
         let home = self.home();
         image.write(&home.data())?;
@@ -348,7 +348,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns what is needed to check the tree of a member that will start on the directory in `home`.
+/// Returns the parameters for checking a member's tree once the member has started on the directory in `home`.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,

@@ -1,7 +1,7 @@
 //! A simulated leader. It reads the state that the member reports, and synchronizes the member with a chosen method.
 //!
-//! With real leaders, it would take seconds to reach each situation. The simulated leader creates it directly, and
-//! records what the member has acknowledged.
+//! Real leaders would take seconds to reach each test situation. The simulated leader sets up the situation directly,
+//! and records what the member has acknowledged.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.LearnerHandler`; the order of packets was observed on the wire.
 
@@ -80,7 +80,7 @@ impl Leader {
     pub(super) fn servers(&self, member: u16) -> Result<String> {
         let [first, second] = self.voters.ports;
         let port = self.port()?;
-        // Server 2 never leads, so no server connects to its quorum port. It can have the same port number as server 1.
+        // Server 2 never leads, so its quorum port is unused and can be the same as server 1's.
         Ok(format!(
             "server.1=127.0.0.1:{port}:{first}:participant\nserver.2=127.0.0.1:{port}:{second}:participant\n\
              server.3=127.0.0.1:{member}:{}:participant\n",
@@ -94,7 +94,7 @@ impl Leader {
     }
 
     /// Waits for the member to connect, reads its state, and makes it accept a new epoch. `choose` derives the new
-    /// epoch from the one that the member accepted last. `look` is called while waiting and must fail if the member has
+    /// epoch from the member's last accepted epoch. `look` is called while waiting and must fail if the member has
     /// exited.
     pub(super) fn meet(
         &self,
@@ -145,8 +145,8 @@ impl Link {
         self.epoch
     }
 
-    /// Synchronizes the member to `history`. The member already has the first `common` transactions and, if `has_more`,
-    /// other transactions after them.
+    /// Synchronizes the member to `history`. The member already has the first `common` transactions. If `has_more` is
+    /// set, it also has diverging transactions after those.
     pub(super) fn synchronize(&mut self, history: &History, way: Way, common: usize, has_more: bool) -> Result<()> {
         let mut first = common;
         match way {

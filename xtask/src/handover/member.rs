@@ -21,11 +21,11 @@ use crate::server::Product;
 use crate::workspace::Workspace;
 use crate::zebu;
 
-/// Maximum number of members that a JVM runs before it is replaced. Java ZooKeeper 3.8 leaks a thread and the tree of
-/// every stopped member; 2,000 members filled a heap of 192 MiB.
+/// Number of members to run in one JVM before replacing the JVM. Java ZooKeeper 3.8 leaks a thread and the tree of
+/// every stopped member; 2,000 members filled a 192 MiB heap.
 const MEMBERS_MAX: usize = 500;
 
-/// Time limit for a member to close its sockets and files. Even on a loaded machine, a member needs less time.
+/// Time limit for a member to close its sockets and files. Generous even on a loaded machine.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 
 /// Lines that `Host.java` prints.
@@ -236,7 +236,7 @@ impl Host {
     }
 }
 
-/// The settings of a member that describe its ensemble.
+/// The ensemble-related settings of a member.
 #[derive(Clone, Debug)]
 pub(super) struct Servers {
     /// Lines of `zoo.cfg`.
@@ -271,8 +271,8 @@ impl Member<'_> {
         }
     }
 
-    /// Stops the member. A process is killed; a member inside a JVM is shut down, because the JVM will run other
-    /// members.
+    /// Stops the member. A separate process is killed. A member in a shared JVM is shut down instead, so that the JVM
+    /// can be reused.
     pub(super) fn end(self) -> Result<()> {
         match self.running {
             Running::Process(mut process) => process.kill(),
@@ -326,7 +326,8 @@ impl Traced {
         self.process.stop(STOP_WITHIN)?;
         let process = self.process.pid().to_string();
         let read = || fs::read_to_string(&self.output).unwrap_or_default();
-        // `strace` is not a child of this program, so only its last output line shows that it has finished.
+        // `strace` is not a child of this program, so the only way to detect that it has finished is to wait for its
+        // final output line.
         let deadline = std::time::Instant::now() + STOP_WITHIN;
         loop {
             let text = read();

@@ -14,8 +14,8 @@
 //! - `refused`: the member does not start; any other fault that prevents the member from following its leader is also a
 //!   failure.
 //!
-//! Faults of Java ZooKeeper after its own crash are not failures of zebu. If a Java release fails on a directory that
-//! Java left, zebu may fail in the same way. Such cases are counted and reported.
+//! Zebu is not blamed for damage caused by a Java ZooKeeper crash. If a Java release fails on a directory left by Java,
+//! zebu may fail in the same way. Such cases are counted and reported.
 
 mod alarm;
 mod course;
@@ -110,10 +110,9 @@ struct Plan {
 /// Selects the servers that start on the directory after a crash.
 #[derive(Clone, Debug)]
 enum Then {
-    /// Every sequence of the given number of servers.
+    /// All possible server sequences of the given length.
     Every(usize),
-    /// Zebu and one random server. After a crash of zebu, the other server is a Java server and starts first; otherwise
-    /// zebu starts first.
+    /// Zebu and one random server. After a zebu crash, a random Java server starts first; otherwise zebu starts first.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),

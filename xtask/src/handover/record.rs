@@ -13,7 +13,7 @@ use super::wire::{self, Packet};
 /// A crash: the directory that it leaves, and what the member had acknowledged before it.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
-    /// Number of the system call that the crash prevented, counting only calls that change files.
+    /// Index of the system call that the crash prevented, counting only calls that change files.
     pub(super) call: usize,
     /// Description of that system call.
     pub(super) what: String,
@@ -63,8 +63,8 @@ struct Player<'a> {
     sent: Vec<u8>,
 }
 
-/// Returns the possible crashes in a recorded run, one for each different directory that they leave. `output` is the
-/// output of `strace` for a process with working directory `folder`; `end` is the directory that the process left.
+/// Returns the possible crashes in a recorded run, one per distinct resulting directory. `output` is the `strace`
+/// output of a process with working directory `folder`; `end` is the data directory at the end of the run.
 pub(super) fn crashes(
     output: &str,
     folder: &Path,
@@ -102,8 +102,8 @@ pub(super) fn crashes(
         }
     };
     for call in trace::calls(output)? {
-        // If the crash happens during this call, the member has already sent all earlier packets. It must not lose the
-        // data that these packets acknowledge.
+        // By the time of this call, the member has sent all earlier packets. A crash here must not lose the data they
+        // acknowledge.
         let touched = player.touches(&call)?;
         if let Some(what) = &touched {
             number += 1;
@@ -262,7 +262,7 @@ impl Player<'_> {
             return Ok(None);
         };
         let bytes = call.written();
-        // Ignore zeros at the end, because the first write to a new log includes the zeros that preallocate the file.
+        // Ignore trailing zeros, because the first write to a new log includes the preallocation padding.
         let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let middle = (offset + length / 2) / SECTOR_BYTES * SECTOR_BYTES;
         if middle <= offset {
@@ -313,8 +313,8 @@ impl Player<'_> {
                 promise.current = epoch;
                 promise.last = promise.last.max(begin);
             }
-            // These messages are sent by a member that leads. They count as acknowledgements too, because its followers
-            // rely on them.
+            // The member sends these messages when it leads. They count as acknowledgements too, because followers rely
+            // on them.
             wire::LEADERINFO => promise.accepted = epoch,
             wire::UPTODATE => promise.current = epoch,
             wire::ACK => promise.last = promise.last.max(packet.zxid),

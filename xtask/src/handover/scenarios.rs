@@ -3,7 +3,7 @@
 use super::course::Stretch;
 use super::leader::Way;
 
-/// A run that ends in a crash, and the runs before it.
+/// A run that ends in a crash, together with the runs leading up to it.
 #[derive(Debug)]
 pub(super) struct Scenario {
     /// Name on the command line.

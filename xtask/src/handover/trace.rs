@@ -1,9 +1,9 @@
 //! Reads the output of `strace` for a server: the system calls that change files or send packets to the leader, in
 //! order of completion.
 //!
-//! `strace` pauses a thread at the end of each call until the call's line has been written. A call that depends on an
-//! earlier one therefore always comes later in the output, even across threads. Strings are printed in hexadecimal, so
-//! they contain no quotation marks or commas.
+//! `strace` pauses a thread at the end of each call until it has logged the call. Dependent calls therefore always
+//! appear in order, even across threads. Strings are printed in hexadecimal, so they contain no quotation marks or
+//! commas.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use anyhow::{Context as _, Result, ensure};
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,truncate,ftruncate,fallocate,fsync,fdatasync,\
     rename,renameat,renameat2,link,linkat,symlink,symlinkat,unlink,unlinkat,rmdir,mkdir,mkdirat,\
     connect,accept,accept4,close,fcntl,sendto,sendmsg,copy_file_range,sendfile";
-/// Maximum number of bytes to record per string. The longest write of a server with little data is a block of zeros
+/// Maximum number of bytes to record per string. With so little data, a server's longest write is the block of zeros
 /// that preallocates a new log.
 const STRING_BYTES_MAX: usize = 1 << 20;
 
@@ -117,7 +117,8 @@ pub(super) fn calls(output: &str) -> Result<Vec<Call>> {
         };
         let rest = rest.trim_start();
         if let Some(begin) = rest.strip_suffix(UNFINISHED) {
-            // The kernel may reuse the file descriptor before `close` returns, so record the call when it starts.
+            // The kernel may reuse the file descriptor before `close` returns, so record `close` at its start rather
+            // than its end.
             if begin.starts_with("close(") {
                 calls.extend(call(&format!("{begin}) = 0"))?);
             }

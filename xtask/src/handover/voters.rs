@@ -29,7 +29,7 @@ const LOOKING: i32 = 0;
 const FOLLOWING: i32 = 1;
 const LEADING: i32 = 2;
 
-/// The server for which the other two voters vote.
+/// The candidate that the other two voters support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Candidate {
     /// Server 1, which already leads. Server 2 follows it.
@@ -99,8 +99,8 @@ impl Drop for Voters {
     fn drop(&mut self) {
         self.shared.has_ended.store(true, Ordering::Release);
         for thread in self.threads.drain(..) {
-            // Ignore a panic of the thread. It has already been printed, and the test fails anyway, because the member
-            // finds no leader.
+            // Ignore a panic in the thread. The panic message has already been printed, and the test fails anyway
+            // because the member finds no leader.
             let _ = thread.join();
         }
         let connections = self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner);

@@ -33,7 +33,7 @@ const LINES: [&[&str]; 2] = [
 ];
 
 /// Starts randomly chosen servers on one directory, one after the other, and crashes each of them. `seed` determines
-/// the choices. A start counts as a check only if zebu would be responsible for a fault.
+/// the choices. A start counts as a check only if its failure would be blamed on zebu.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -64,7 +64,8 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // Neither this server nor the one that crashed before it is zebu. Ignore the failure and try other servers.
+            // Zebu is not involved: both this server and the one that crashed before it are Java. Ignore the failure
+            // and try other servers.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)
@@ -115,8 +116,8 @@ fn live(
     let mut after = knowledge.clone();
     let crashes = lane.record(lines, product, &home, &mut after, stretch)?;
     fs::remove_dir_all(&home.folder)?;
-    // Test only the last crash of Java ZooKeeper 3.8.0. It acknowledges a history before writing it, so earlier crashes
-    // may lose acknowledged data.
+    // For Java ZooKeeper 3.8.0, test only the last crash point. That release acknowledges a history before writing it,
+    // so earlier crashes may lose acknowledged data.
     let is_true = product != Product::Java(JavaVersion::Debian38);
     let crash = if is_true {
         random.pick(&crashes)

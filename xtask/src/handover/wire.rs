@@ -4,7 +4,7 @@
 
 use std::io::{self, Read};
 
-/// Maximum length of a buffer. Packets of a member without active clients are smaller.
+/// Maximum length of a buffer. A member without active clients never sends packets this large.
 const DATA_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const PROPOSAL: i32 = 2;

@@ -51,8 +51,8 @@ const COMMANDS: &str = "configuration conf config connections cons dirs dump env
     voting_view watches wchc watches_by_path wchp watch_summary wchs zabstate connection_stat_reset crst \
     observer_connection_stat_reset orst stat_reset srst";
 
-/// Further requests to a standalone server. Each consists of the method and the path, the value of the `Authorization`
-/// header, and the body.
+/// Further requests to a standalone server. Each entry holds the method and path, the `Authorization` header, and the
+/// body.
 const REQUESTS: &[(&str, &str, &str)] = &[
     ("GET /commands", "", ""),
     ("GET /commands/", "", ""),
@@ -177,8 +177,8 @@ fn ensemble_of(context: &Context, product: Product, folder: &Path) -> Result<Vec
 const TICK_MS: u32 = 500;
 const SYNC_LIMIT_TICKS: u32 = 4;
 
-/// Kills or pauses two of three members, and checks how soon `/readyz` of the third one reports that it is not ready.
-/// The third member must become ready again after the others have returned. Its `/livez` must always report success.
+/// Kills or pauses two of three members, and checks how soon the survivor's `/readyz` reports "not ready". The survivor
+/// must become ready again once the others return. Its `/livez` must succeed throughout.
 fn probes(context: &Context) -> Result<Tally> {
     let folder = tempfile::tempdir()?;
     let places = Place::loopback_free(3)?;
@@ -253,11 +253,11 @@ fn wait_until(limit: Duration, mut holds: impl FnMut() -> Result<bool>) -> Resul
     Ok(())
 }
 
-/// Opens a session and creates nodes and watches, so that the responses about them are not empty.
+/// Opens a session and creates nodes and watches, so that the admin commands have something to report.
 fn scenario(address: SocketAddr) -> Result<Session> {
     const TIMEOUT_MS: i32 = 30_000;
     let mut session = Session::open(address, TIMEOUT_MS)?;
-    // Ignore the error that the node exists: a session with another member of the ensemble may have created it.
+    // Ignore a "node exists" error: a session on another member of the ensemble may have created the node.
     let _ = session.call(&Op::create("/a", "data"))?;
     let node = format!("/a/{}", address.port());
     session.must(&Op::create_as(node, "", Mode::Ephemeral))?;
@@ -299,8 +299,8 @@ fn ask(address: SocketAddr, line: &str, authorization: &str, content: &str) -> R
 fn exchange(address: SocketAddr, line: &str, authorization: &str, content: &[u8]) -> Result<(String, Vec<u8>)> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
-    // Use HTTP/1.0 for GET, so that the server does not send the response in chunks. Use HTTP/1.1 for PUT and DELETE,
-    // because Jetty answers them with a different status in HTTP/1.0.
+    // Use HTTP/1.0 for GET to avoid chunked responses. Use HTTP/1.1 for PUT and DELETE, because Jetty returns a
+    // different status for them under HTTP/1.0.
     let version = if line.starts_with("GET") { "1.0" } else { "1.1" };
     let mut request = format!("{line} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n");
     if !authorization.is_empty() {

@@ -4,13 +4,12 @@
 //! files. Then all data is read back, and the checker ([`zebu_testkit::check`]) verifies the histories of all clients.
 //! In addition to the rules for every run, a single server must satisfy these:
 //!
-//! - it accepts every returning client whose session cannot have expired, because it has all data that the client has
-//!   seen;
+//! - it accepts every returning client with an unexpired session, because it has all the data that the client has seen;
 //! - it replies to every request while it is running;
-//! - if it is stopped rather than killed, it does not carry out a request without replying to it.
+//! - if it is stopped rather than killed, it replies to every request that it carries out.
 //!
-//! Each run also proves that the checker finds losses: acknowledged writes are cut from one log, and one bit of an
-//! acknowledged write is flipped in another. If a round fails, its directory is kept and its seed is reported.
+//! Each run also proves that the checker detects data loss: it removes acknowledged writes from one log, and flips a
+//! bit of an acknowledged write in another. If a round fails, its directory is kept and its seed is reported.
 
 pub mod damage;
 pub mod faults;
@@ -35,7 +34,7 @@ const ROUNDS_PER_LIFE: u64 = 5;
 /// Number of servers that the step tests in parallel. A test spends most of its time waiting.
 const LANES: usize = 2;
 
-/// Server configurations. Each new data directory is tested with the next one.
+/// Server configurations, used in rotation: one per data directory.
 const SETUPS: &[Setup] = &[
     Setup {
         name: "defaults",

@@ -1,17 +1,17 @@
 //! Data directories that move from server to server: Java 3.8.0, zebu, and the newest Java 3.8 and 3.9 take turns on
 //! the same directory. Each server must find exactly the data that the previous one left.
 //!
-//! A chain is a directory that several servers use in turn, with one set of storage settings. On each hop, a server
-//! opens the directory, and a client reads everything that it serves ([`dump::live`]). Then [`load`] puts load on the
-//! server, which writes snapshots often. Finally, the server is stopped, or killed during the load, and the directory
-//! is copied. At the end, the Java classes of both releases load every copy ([`dump::Loader`],
-//! `interop/datadir/Dump.java`), and Java's tools read every file. The checks are:
+//! A chain is a series of servers that use one directory in turn, with the same storage settings. On each hop, a server
+//! opens the directory, and a client reads the whole tree ([`dump::live`]). Then [`load`] puts load on the server,
+//! which takes frequent snapshots. Finally, the server is stopped, or killed under load, and the directory is copied.
+//! At the end, the Java classes of both releases load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and
+//! Java's tools read every file. The checks are:
 //!
 //! - both releases find the same state in each directory: nodes with data, ACL and all fields of the Stat, stored
 //!   fields that clients cannot see, sessions with timeouts, owners of ephemeral nodes, and the digest, both as stored
 //!   and as recomputed;
-//! - the data that a server serves at the start is exactly what the directory contained before; the data that it serves
-//!   just before a normal stop is exactly what it leaves;
+//! - at startup, a server serves exactly the data in the directory; after a normal stop, the directory holds exactly
+//!   the data last served;
 //! - sessions can be renewed on every later server and still have their ephemeral nodes; ended sessions no longer
 //!   exist.
 
@@ -140,8 +140,8 @@ const CHAINS: &[Chain] = &[
 /// Prefix in the names of files that zebu has not finished writing.
 const UNFINISHED: &str = "zebu-tmp.";
 
-/// Number of data directories that are tested in parallel. A second one makes use of the time that JVMs spend waiting
-/// for the disk, which is half of their startup time.
+/// Number of data directories tested in parallel. JVMs spend half of their startup waiting for the disk, so a second
+/// directory fills the idle time.
 const LANES: usize = 2;
 
 /// Runs the suite as a step of `cargo xtask test`. Each comparison is one check.
@@ -399,7 +399,8 @@ fn kill_in_the_middle(server: &mut Server, acknowledged: &AtomicU64) -> Result<(
     server.process().kill()
 }
 
-/// Describes the first file written by this server that a Java tool cannot read. Returns `None` if there is none.
+/// Checks that Java's tools can read every file written by this server. Describes the first unreadable file, or returns
+/// `None`.
 fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
     let is_new = |name: &str| {
         let is_whole = !name.starts_with(UNFINISHED);

@@ -1,10 +1,10 @@
 //! Sends the same requests to zebu and to Java servers. The replies must not differ without a documented reason.
 //!
-//! Each driver in `interop/drivers` is a client program with fixed scenarios. It prints one line in a canonical form
-//! for every operation and every event, so a product always produces the same output. This step runs all drivers
-//! against new servers of zebu, the newest Java 3.9 and Debian's Java 3.8.0, and compares zebu's output with that of
-//! each Java server. `interop/differences.toml` must list every line that only one side prints, with a reason. An entry
-//! that matches no difference is also a failure, so the list stays correct.
+//! Each driver in `interop/drivers` is a client program with fixed scenarios. It prints one canonical line per
+//! operation or event, so the output for a given product is deterministic. This step runs all drivers against fresh
+//! servers: zebu, the newest Java 3.9 and Debian's Java 3.8.0. It then compares zebu's output with that of each Java
+//! server. Every line printed by only one side must be listed in `interop/differences.toml`, with a reason. Unused
+//! entries also fail the step, so the list stays current.
 //!
 //! Start reading at [`run`]. [`drivers`] builds and starts the client programs, and [`differences`] compares their
 //! output.

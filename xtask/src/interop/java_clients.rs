@@ -1,9 +1,8 @@
 //! Runs the tests of the Java client and of Curator on zebu and on the Java server.
 //!
-//! Both test suites run servers inside their own process. Substitute classes (`interop/java-clients/java`) come first
-//! on the class path and start every server as a separate process instead.
-//! `interop/java-clients/passes-on-java-3.9.5.txt` records the tests that pass on the Java server with these classes.
-//! All of them must pass on zebu.
+//! Both test suites normally run servers in-process. Substitute classes (`interop/java-clients/java`) at the front of
+//! the class path start each server as a separate process instead. `interop/java-clients/passes-on-java-3.9.5.txt`
+//! lists the tests that pass on the Java server with these classes. All listed tests must pass on zebu.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -25,8 +24,8 @@ use zebu_testkit::zebu;
 
 /// The product whose results are the baseline.
 const MEASURE: Product = Product::Java(JavaVersion::Maven39);
-/// Number of test processes that run in parallel. This can exceed the number of cores, because the tests spend most of
-/// their time waiting. Fewer processes are used to test Java servers, because these are slow to start.
+/// Number of parallel test processes. This can exceed the number of cores, because the tests spend most of their time
+/// waiting. Runs against Java servers use fewer processes, because JVMs are slow to start.
 const WORKERS_ZEBU: usize = 14;
 const WORKERS_JAVA: usize = 5;
 /// Time limit for the suite. Tests that have not run by then count as not passed.
@@ -191,7 +190,7 @@ fn sources(folder: &Path, javac: &mut Command) -> Result<()> {
 #[derive(Debug, PartialEq, Eq)]
 struct Job {
     class: &'static str,
-    /// The tests to run, each with the prefix `+`, or the tests to leave out, each with the prefix `-`.
+    /// Test filter: names prefixed with `+` to include, or with `-` to exclude.
     choice: Vec<String>,
 }
 
@@ -280,7 +279,7 @@ fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Resu
     })
 }
 
-/// Returns the system properties from which the substitute classes learn how to start a server; see `Server.java`.
+/// Returns the system properties that configure how the substitute classes start a server; see `Server.java`.
 fn properties(workspace: &Workspace, product: Product, logs: &Path) -> Result<Vec<OsString>> {
     let command = match product {
         Product::Zebu => zebu::serve_command(workspace, &[])?,
@@ -306,8 +305,7 @@ fn properties(workspace: &Workspace, product: Product, logs: &Path) -> Result<Ve
         define("outside.program", words.join(OsStr::new("\n"))),
         define("outside.main", main.unwrap_or_default()),
         define("outside.logs", logs),
-        // Disable the tests' time limit of ten seconds, which is meant for servers in the same process on an idle
-        // machine.
+        // Disable the tests' ten-second timeout, which assumes in-process servers on an idle machine.
         define("junit.jupiter.execution.timeout.mode", "disabled"),
         define("zookeeper.admin.enableServer", "false"),
         define("zookeeper.4lw.commands.whitelist", "*"),

@@ -30,8 +30,8 @@ const MEASURE: Product = Product::Java(JavaVersion::Debian38);
 /// Number of test files that run in parallel, each with its own server. This can exceed the number of cores, because
 /// the tests spend most of their time waiting.
 const WORKERS: usize = 3;
-/// Number of ports per server in the harness: client, election, quorum, admin and secure. The ports of the next server
-/// are `PORTS_APART` higher.
+/// Number of ports per server in the harness: client, election, quorum, admin and secure. Consecutive servers' ports
+/// are offset by `PORTS_APART`.
 const PORTS: u16 = 5;
 const PORTS_APART: u16 = 10;
 /// Time limit for one test, in seconds. The slowest one takes about 30 seconds on the Java server.
@@ -43,7 +43,7 @@ const SUITE_WITHIN: Duration = Duration::from_secs(600);
 const REALM: &str = "KAZOOTEST.ORG";
 const SERVICE: &str = "zookeeper/127.0.0.1";
 const CLIENT: &str = "client";
-/// The slowest test files. They start first, so that no worker is still busy with one of them when all others are done.
+/// The slowest test files. They start first, so that they do not hold up the end of the run.
 const LONGEST_FIRST: [&str; 7] = [
     "test_client.py",
     "test_cache.py",
@@ -147,7 +147,7 @@ fn run_with(context: &Context, setup: Setup) -> Result<Tally> {
     })
 }
 
-/// Checks that zebu starts at all. If it did not, several hundred tests would each wait until they time out.
+/// Checks that zebu starts at all. Otherwise, several hundred tests would time out one by one.
 fn ensure_it_serves(context: &Context) -> Result<()> {
     let dir = tempfile::tempdir().context("no temporary folder")?;
     Server::start(context.workspace(), Product::Zebu, dir.path(), &ServerConfig::new()?)?;
@@ -263,7 +263,7 @@ impl Stage {
         let logs = workspace.logs().join(setup.name()).join(product.name());
         fs::create_dir_all(&logs).with_context(|| format!("cannot make {}", logs.display()))?;
         let version = match product {
-            // Tell the harness that zebu is Java 3.8.0, the release that the baseline was recorded with.
+            // Present zebu to the harness as Java 3.8.0, the release used to record the baseline.
             Product::Zebu => JavaVersion::Debian38,
             Product::Java(version) => version,
         };
@@ -274,7 +274,8 @@ impl Stage {
             ("KRB5_CONFIG", kdc.file("krb5.conf").into()),
             // The folder with the keytabs.
             ("KRB5_TEST_ENV", kdc.folder().into()),
-            // The tests run `kinit`, which otherwise overwrites the tickets of the user who runs this program.
+            // Use a private ticket cache. The tests run `kinit`, which would otherwise overwrite the user's own
+            // tickets.
             ("KRB5CCNAME", kdc.file("cache").into()),
             ("PYTHONPATH", source.clone().into()),
             ("PYTHONDONTWRITEBYTECODE", "1".into()),
@@ -357,7 +358,7 @@ impl Stage {
         }
     }
 
-    /// Kills the servers that the test harness has left running and whose files are in `folder`.
+    /// Kills any servers under `folder` that the test harness left running.
     fn end_servers(&self, folder: &Path) {
         // Append a path separator, so that `test_lock` does not match `test_lock_more`.
         let folder = format!("{}/", folder.display());
@@ -393,7 +394,7 @@ fn start_kdc(folder: &Path) -> Result<Kdc> {
     Ok(kdc)
 }
 
-/// Returns the path of the list of tests to skip. Each entry is the beginning of a test name.
+/// Returns the path of the list of tests to skip. Each entry is a test name prefix.
 fn set_aside_file(source: &Path, setup: Setup) -> PathBuf {
     source.join(format!("set-aside{}.txt", setup.suffix()))
 }
@@ -404,14 +405,14 @@ fn expected_file(workspace: &Workspace, setup: Setup) -> PathBuf {
         .join(format!("passes-on-{}{}.txt", MEASURE.name(), setup.suffix()))
 }
 
-/// Returns the caller's `PATH`, preceded by the folder of the substitute for `java`.
+/// Returns the caller's `PATH` with the folder of the `java` substitute prepended.
 fn path_with(source: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let folders = std::iter::once(source.to_path_buf()).chain(std::env::split_paths(&path));
     std::env::join_paths(folders).context("a folder of the search path holds a colon")
 }
 
-/// Returns the path of the real `java`, which the substitute hides.
+/// Returns the path of the real `java`, which the substitute shadows.
 fn java_program() -> Result<PathBuf> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join("java"));

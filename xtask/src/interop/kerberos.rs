@@ -133,8 +133,8 @@ impl Suite<'_> {
         for (name, value) in [
             ("java.security.auth.login.config", self.kdc.file("jaas.conf")),
             ("java.security.krb5.conf", self.kdc.file("krb5.conf")),
-            // Without this property, the client requests a ticket for the host name that this machine assigns to the
-            // loopback address.
+            // Without this property, the client builds the service principal from whatever host name the loopback
+            // address resolves to.
             ("zookeeper.server.principal", format!("{SERVICE}@{REALM}")),
         ] {
             command.arg(format!("-D{name}={value}"));

@@ -69,8 +69,8 @@ fn places(folder: &Path) -> Result<Vec<Place>> {
     Ok(places)
 }
 
-/// Returns the zxid of the record at `offset`, and the offset where the record ends. Returns `None` if `offset` is in
-/// the zeros after the last record.
+/// Returns the zxid and end offset of the record at `offset`. Returns `None` if `offset` lies in the zero padding after
+/// the last record.
 fn record(bytes: &[u8], offset: usize) -> Option<(i64, usize)> {
     let length = bytes.get(offset + 8..offset + PREFIX_BYTES)?;
     let length = usize::try_from(i32::from_be_bytes(length.try_into().ok()?)).ok()?;

@@ -1,8 +1,8 @@
 //! Tests the metrics with the programs that read them: Prometheus, its tool `promtool`, and Telegraf.
 //!
-//! A Prometheus server scrapes an ensemble of three, with the alert rules of ZooKeeper's monitor guide. The names on
-//! the page and in `mntr` are compared with those of Java ZooKeeper 3.9.5, which `interop/metrics/java-3.9.5.txt`
-//! lists. `interop/metrics/differences.toml` gives a reason for each difference.
+//! A Prometheus server scrapes a three-server ensemble, using the alert rules from ZooKeeper's monitor guide. The names
+//! on the metrics page and in `mntr` are compared with those of Java ZooKeeper 3.9.5, listed in
+//! `interop/metrics/java-3.9.5.txt`. `interop/metrics/differences.toml` gives a reason for each difference.
 
 mod names;
 mod prometheus;
@@ -29,7 +29,7 @@ use zebu_testkit::server::Product;
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// Time limit for a response from the metrics port.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Number of connections to open. The alert rule allows 50.
+/// Number of connections to open. The alert fires above 50.
 const CONNECTIONS: usize = 55;
 /// Exit code of `promtool` if it can parse a page but complains about the names of metrics.
 const COMPLAINTS: i32 = 3;
@@ -174,7 +174,8 @@ fn get(address: SocketAddr, target: &str) -> Result<String> {
     Ok(content.to_owned())
 }
 
-/// Checks that `promtool` can read the page, and that it complains only about names that zebu did not choose.
+/// Checks that `promtool` can parse the page. Warnings are allowed only for metric names that zebu adopted from other
+/// software.
 fn lint(folder: &Path, page: &str, names: &Names) -> Result<()> {
     let file = folder.join("page.txt");
     fs::write(&file, page)?;

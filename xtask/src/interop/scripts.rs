@@ -1,4 +1,4 @@
-//! Runs the scripts in `bin` in the same way as container images and operators do, and compares them with Java's
+//! Runs the scripts in `bin` as container images and operators would, and compares their behavior with that of Java's
 //! scripts. The test sequences are in `interop/scripts`.
 
 mod beside_java;
@@ -47,8 +47,8 @@ const VARIABLES: [&str; 21] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Runs the suite as a step of `cargo xtask test`. Each sequence is one check, and so is each call that is compared
-/// with Java's scripts.
+/// Runs the suite as a step of `cargo xtask test`. Each sequence counts as one check, as does each comparison with
+/// Java's scripts.
 ///
 /// # Errors
 /// When a temporary folder cannot be created, or the sequences cannot be listed.
@@ -115,8 +115,8 @@ fn run_sequence(sequence: &Path, here: &Path) -> Result<Tally> {
     command.env("PORT", ports::free_ports(PORTS)?.to_string());
     let mut process = Process::spawn(&name(sequence), &mut command, &dir.path().join("sequence.log"))?;
     let status = process.wait(DONE_WITHIN).inspect_err(|_| {
-        // SIGTERM makes the sequence kill its servers. Ignore errors here, because the time limit is already reported
-        // as the error.
+        // SIGTERM makes the sequence kill its servers. Ignore errors here, because the timeout is already being
+        // reported.
         let _ = process.stop(STOP_WITHIN);
     })?;
     ensure!(status.success(), "{status}:\n{}", process.log_tail(40));

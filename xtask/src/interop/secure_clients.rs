@@ -1,8 +1,8 @@
 //! Tests real clients that authenticate with a certificate (TLS) or a password (SASL), on zebu and on Java ZooKeeper.
 //!
-//! `interop/secure-clients` contains a program for each client library. Each program creates a node that only its own
-//! user can access, and prints the id that the server assigned to it. With a certificate from an unknown authority or
-//! with a wrong password, the program must not get a session.
+//! `interop/secure-clients` contains a program for each client library. Each program creates a node accessible only to
+//! its own user, and prints that user's server-assigned id. With an untrusted certificate or a wrong password, the
+//! program must not get a session.
 
 mod certificates;
 mod programs;
@@ -28,8 +28,8 @@ const PRODUCTS: [Product; 2] = [Product::Java(JavaVersion::Maven39), Product::Ze
 /// How long a client with valid credentials waits for its session, in seconds. On a loaded machine, JVMs take several
 /// seconds to start.
 const PATIENCE_SECONDS: &str = "60";
-/// How long a client that must be rejected keeps trying to connect, in seconds. This allows for several attempts,
-/// because all clients retry after at most one second.
+/// How long a client with invalid credentials keeps trying to connect, in seconds. This allows several attempts,
+/// because all clients retry within a second.
 const REFUSED_SECONDS: &str = "4";
 const PASSWORD: &str = "secret";
 /// Protocol error code for an operation that the ACL does not allow.
@@ -78,8 +78,7 @@ pub fn run(context: &Context) -> Result<Tally> {
         authority.issue(program.name)?;
         stranger.issue(program.name)?;
     }
-    // Clients with a wrong certificate still trust the server, so only the server has a reason to refuse the
-    // connection.
+    // Clients with an untrusted certificate still trust the server, so any refusal must come from the server.
     fs::copy(authority.folder().join("ca.pem"), stranger.folder().join("ca.pem"))?;
     let tls = |what, authority: &Authority<'_>, is_accepted| Round {
         what,

@@ -33,7 +33,8 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Starts the server three times on the same directory: while it is empty, after SIGTERM, and after SIGKILL.
+/// Starts the server three times on the same directory: first with no data, then after SIGTERM, and finally after
+/// SIGKILL.
 fn lives(context: &Context, product: Product) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let config = ServerConfig::new()?;

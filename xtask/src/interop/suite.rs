@@ -1,5 +1,5 @@
-//! Common code for the test suites of other projects' clients. It runs the tests and reads their results and the lists
-//! of tests to skip. It also records which tests pass on the Java server, as the baseline for zebu.
+//! Shared code for running third-party client test suites: runs the tests, and reads their results and skip lists. Also
+//! records which tests pass on the Java server, as the baseline for zebu.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use crate::context::{Context, Tally};
 use zebu_testkit::server::Product;
 
-/// Maximum number of failed tests to repeat. If more tests fail, timing is not the cause.
+/// Maximum number of failed tests to retry. More failures than this cannot be blamed on timing.
 const SECOND_ATTEMPTS_MAX: usize = 20;
 
 /// Result of one test.
@@ -164,8 +164,8 @@ pub(super) fn record(
 /// Compares zebu's results with the tests that pass on `measure`, the baseline product. Prints the counts for both and
 /// every difference.
 ///
-/// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, `again` repeats
-/// them. Tests that pass only the second time are reported, so that they are not mistaken for reliable ones.
+/// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, `again` retries
+/// them. Tests that pass only on retry are reported as flaky.
 ///
 /// # Errors
 /// When `again` returns an error.

@@ -1,4 +1,4 @@
-//! Compares the state that all members of an idle ensemble must share.
+//! Checks that all members of an idle ensemble have the same state.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,8 +30,8 @@ const SHOWN: usize = 5;
 /// Node whose data comes from each server's own configuration, so it is not compared.
 const OWN: &str = "/zookeeper/config";
 
-/// Stops the clients. Then compares the data that the members serve and store on disk with each other and with the
-/// clients' histories. The first `open` clients leave their sessions open. Returns the faults found.
+/// Stops the clients. Then checks that the members' live and on-disk data agree with each other and with the clients'
+/// histories. The first `open` clients leave their sessions open. Returns the faults found.
 ///
 /// # Errors
 /// When a member does not reply, or its data directory cannot be loaded.
@@ -66,12 +66,11 @@ pub(super) fn conclude(
     Ok(faults)
 }
 
-/// For each Java member, the number of digest mismatches since its start: how often its tree differed from the
-/// leader's.
+/// Each Java member's count of digest mismatches since startup. A mismatch means that the member's tree differed from
+/// the leader's.
 ///
-/// The number must not grow, with one exception: when a Java member joins a Java leader. The leader sends its tree
-/// while the tree is changing, and then repeats changes that the tree already contains. The learner counts these as
-/// differences until it has caught up.
+/// The count may grow only when a Java member joins a Java leader. That leader sends a snapshot of a changing tree, and
+/// then replays changes already in the snapshot. The learner counts mismatches until it has caught up.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     counts: BTreeMap<u8, i64>,
@@ -182,8 +181,8 @@ pub(super) fn on_disk(
     let dumps = loader.dump(context, JavaVersion::Maven39, properties, &directories)?;
     let mut faults = Vec::new();
     let (mut names, mut cleaned) = (Vec::new(), Vec::new());
-    // Ignore temporary digest mismatches if a Java server may have been the leader. Java leaders send their tree while
-    // it is changing, and both zebu and Java followers may have stored it as a snapshot.
+    // Ignore temporary digest mismatches if a Java server may have been the leader. Java leaders send a tree that is
+    // still changing, and any follower, zebu or Java, may have stored that tree as a snapshot.
     let java_may_have_led = ensemble
         .members()
         .iter()
@@ -195,9 +194,9 @@ pub(super) fn on_disk(
         }
         if log_file::has_repeats(&member.data().join("version-2"))? {
             if member.program() != Product::Zebu {
-                // Do not compare the data on this disk. If a Java 3.8 follower fails while it joins, it logs some
-                // transactions again at its next attempt, in any order. Loading that log may produce a different tree
-                // (ZOOKEEPER-4394). The tree that the follower served has already been compared.
+                // Skip this member's disk. If a Java 3.8 follower fails while joining, it logs some transactions again
+                // on its next attempt, in any order. Loading that log may produce a different tree (ZOOKEEPER-4394).
+                // The follower's live tree has already been compared.
                 context.announce(&format!(
                     "the disk of {} is left out: it has failed while it joined (ZOOKEEPER-4394)",
                     member.name()
@@ -244,7 +243,7 @@ pub(super) fn settle(ensemble: &Ensemble) -> Result<()> {
             })
             .collect();
         // Ignore zxids that only mark the start of an epoch. A new leader reports such a zxid until its first
-        // transaction. Until then, it has the same transactions as its followers.
+        // transaction, even though it has the same transactions as its followers.
         let begins_epoch = |zxid: &String| zxid.ends_with("00000000");
         let mut applied = zxids.iter().flatten().filter(|zxid| !begins_epoch(zxid));
         let first = applied.next();

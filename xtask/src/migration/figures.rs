@@ -12,9 +12,9 @@ pub(super) struct Step {
     pub(super) what: String,
     /// Whether the server was the leader.
     pub(super) led: bool,
-    /// Time from the signal that stops the server until the server is back and clients have made progress.
+    /// Time from the stop signal until the server is back and clients have made progress.
     pub(super) span: Span,
-    /// Time from the signal until the server's process exited.
+    /// Time from the stop signal until the server's process exited.
     pub(super) stopping: Duration,
     /// Time from the restart until all members served clients and were synchronized.
     pub(super) coming_back: Duration,
@@ -32,9 +32,9 @@ pub(super) struct Span {
 /// The effect of a step on clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Effect {
-    /// Longest time during which no client's write was acknowledged.
+    /// Longest period without an acknowledged write from any client.
     pub(super) gap: Duration,
-    /// Longest time during which a single client received no reply.
+    /// Longest period that any one client went without a reply.
     pub(super) gap_of_one: Duration,
     /// Maximum number of connections that a single client lost.
     pub(super) lost_by_one: usize,
@@ -80,7 +80,8 @@ impl Span {
         (self.begin_ns..=self.end_ns).contains(&time_ns)
     }
 
-    /// Returns the longest gap between consecutive values of `times` that ends within the span. `times` must be sorted.
+    /// Returns the longest gap between consecutive timestamps in `times`, considering only gaps that end within the
+    /// span. `times` must be sorted.
     fn longest_gap(&self, times: &[u64]) -> Duration {
         let pairs = times.windows(2).filter(|pair| self.contains(pair[1]));
         Duration::from_nanos(pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or(0))

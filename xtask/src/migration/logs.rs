@@ -5,7 +5,7 @@ use std::fs;
 use zebu_testkit::ensemble::Member;
 use zebu_testkit::server::Product;
 
-/// An error that Java servers log even in ensembles without zebu when a peer is killed or changes its role.
+/// An error that Java servers log when a peer is killed or changes role, even in Java-only ensembles.
 #[derive(Debug)]
 struct Tolerated {
     /// Part of the log line that reports the error.
@@ -149,7 +149,7 @@ pub(super) fn errors(member: &Member) -> Vec<String> {
 }
 
 fn is_error(line: &str, next: &str, is_java: bool) -> bool {
-    // The next line, which contains the exception, may be missing if the server has just been stopped.
+    // If the server was just stopped, the line with the exception may not have been written.
     let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || next.is_empty());
     line.contains(" ERROR ") && !(is_java && TOLERATED.iter().any(is_known))
 }
@@ -161,7 +161,7 @@ const FOLLOWS: &str = "Successfully connected to leader, using address: ";
 const FAILED_OVER_COMMIT: &str = "\"pif\" is null";
 
 /// Returns a fault for each Java member that failed to join a zebu leader because a commit arrived too early. A zebu
-/// leader must not cause this failure. The result is valid only if no member has switched between zebu and Java.
+/// leader must never cause this. Valid only if no member has switched between zebu and Java.
 pub(super) fn failed_over_commits(members: &[Member]) -> Vec<String> {
     let zebu = members.iter().filter(|member| member.program() == Product::Zebu);
     let leaders: Vec<String> = zebu.map(|member| member.quorum().to_string()).collect();

@@ -1,5 +1,5 @@
-//! Ensembles of three voters, one or two of them Java servers and the rest zebu, with a zebu or a Java leader. Some
-//! also have zebu and Java observers. Each server is killed in turn, the leader last, while clients use all features.
+//! Three-voter ensembles that mix one or two Java servers with zebu, led by either kind. Some also have zebu and Java
+//! observers. Each server is killed in turn, the leader last, while clients exercise all features.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -51,9 +51,9 @@ pub(super) struct Case {
     pub(super) programs: Vec<Product>,
     /// Whether observers connect to followers instead of the leader (`observerMasterPort`).
     pub(super) masters: bool,
-    /// Whether killed followers also lose their data. They then receive the whole tree while it is changing.
+    /// Whether killed followers also lose their data. They must then fetch a full snapshot while writes continue.
     pub(super) wiped: bool,
-    /// Whether clients first send requests that no client library sends.
+    /// Whether the test begins with unusual requests that no client library would send.
     pub(super) strangers: bool,
     /// Whether sessions are local until they create an ephemeral node.
     pub(super) local_sessions: bool,
@@ -95,8 +95,8 @@ pub(super) fn all(versions: &[JavaVersion], rounds: u32) -> Vec<Case> {
     cases
 }
 
-/// Returns the test cases in which zebu followers lose their data and a Java leader sends them the whole tree under
-/// load, and the reverse.
+/// Returns the test cases in which followers lose their data and fetch a full snapshot under load: zebu followers with
+/// a Java leader, and vice versa.
 pub(super) fn wiped(versions: &[JavaVersion], rounds: u32) -> Vec<Case> {
     let mut cases = Vec::new();
     for version in versions {
@@ -262,8 +262,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // If followers lose their data, the leader must run a different program than both followers. Only the first
-            // leader does, so do not kill it.
+            // When followers are wiped, the leader must run a different program from both of them. Only the initial
+            // leader does, so keep it alive.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -135,8 +135,8 @@ pub fn step(context: &Context) -> Result<Tally> {
     run_cases(context, &cases)
 }
 
-/// The step `mixed`: tests ensembles with a zebu or a Java leader by sending requests that no client library sends.
-/// Also tests zebu observers that connect to Java followers, and the reverse.
+/// The step `mixed`: sends requests that no client library would send to ensembles led by zebu or Java. Also tests zebu
+/// observers connected to Java followers, and vice versa.
 ///
 /// # Errors
 /// See [`step`].
@@ -213,7 +213,7 @@ fn parts<'a>(context: &'a Context, loader: &'a Loader, cases: &'a [matrix::Case]
 
 /// Runs the parts of a step. If the machine has enough processors, several parts run at the same time.
 fn run_parts(context: &Context, parts: &[Part<'_>]) -> Tally {
-    /// Number of processors that an ensemble with its clients keeps busy.
+    /// Number of processors kept busy by one ensemble and its clients.
     const PROCESSORS: usize = 2;
     let processors = thread::available_parallelism().map_or(1, usize::from);
     let tallies = side_by_side((processors / PROCESSORS).max(1), parts, |_, (name, run)| {

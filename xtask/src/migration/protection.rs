@@ -87,7 +87,7 @@ impl Protection {
     }
 }
 
-/// The settings for SASL between servers, in the order in which a running ensemble is switched over.
+/// The settings for SASL between servers, in the order they must be enabled on a running ensemble.
 pub(super) const SASL_STEPS: [&str; 3] = [
     "quorum.auth.enableSasl=true",
     "quorum.auth.learnerRequireSasl=true",

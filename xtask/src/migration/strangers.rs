@@ -1,4 +1,4 @@
-//! Sends requests that no client library sends. Other clients must not notice them.
+//! Sends requests that no client library would send. Other clients must not be affected.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use zebu_testkit::server::Product;
 
 const SESSION_MS: i32 = 20_000;
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Node that an ordinary client writes, which shows that the other requests do not affect this client. All other nodes
-/// of this test are created below it.
+/// Node written by an ordinary client, to show that the unusual requests do not affect that client. All other nodes in
+/// this test are created below it.
 const ROOT: &str = "/strangers";
 
 /// Type numbers of requests.
@@ -58,8 +58,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let program = member.program();
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
-        // If a Java 3.9 leader cannot parse a request, it assigns the previous zxid a second time and commits nothing
-        // afterwards, even in ensembles without zebu. Java followers forward such requests; zebu followers do not.
+        // A Java 3.9 leader that cannot parse a request reuses the previous zxid and then stops committing, even in
+        // Java-only ensembles. Java followers forward such requests; zebu followers do not.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;

@@ -21,7 +21,7 @@ use zebu_testkit::tree;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const SESSION_MS: i32 = 20_000;
 const POLL: Duration = Duration::from_millis(5);
-/// Index of the member that is synchronized. The other two members run the leader's program.
+/// Index of the member to be synchronized. The other two members run the same program as the leader.
 const LEARNER: usize = 2;
 /// Data of a write that only the learner logs and that is never committed.
 const NEVER: &str = "written-and-never-committed";
@@ -94,7 +94,7 @@ struct Course<'a> {
     ensemble: Ensemble,
     digests: Digests,
     faults: Vec<String>,
-    /// Number of nodes created directly below the root so far. It is also the name of the last one.
+    /// Number of nodes created directly below the root so far. The newest node is named after this count.
     writes: u32,
 }
 
@@ -106,8 +106,8 @@ impl Course<'_> {
         self.write(&[0, 1, 2])?;
         self.learn_after(Way::Trunc, &[], Self::lead_alone)?;
         self.lead_again()?;
-        // The other members now also commit transactions in a new epoch before the learner returns. Neither zebu nor
-        // Java leaders truncate across epochs, so the learner receives a snapshot.
+        // This time, the other members also commit transactions in a new epoch before the learner returns. Neither zebu
+        // nor Java leaders truncate across epochs, so the learner receives a snapshot.
         self.learn_after(Way::Snap, &[0, 1], Self::lead_alone)?;
         self.learn_after(Way::Diff, &[0, 1], |course| course.ensemble.member(LEARNER).kill())?;
         self.learn_after(Way::Snap, &[0, 1], |course| {
@@ -115,7 +115,7 @@ impl Course<'_> {
             let data = course.ensemble.members()[LEARNER].data().join("version-2");
             fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))
         })?;
-        // Synchronize the learner once more, now with leaders that have loaded the whole history from their own disks.
+        // Synchronize the learner again, now with leaders that have loaded the whole history from their own disks.
         self.learn_after(Way::Diff, &[0, 1], |course| {
             for index in [LEARNER, 0, 1] {
                 course.ensemble.member(index).kill()?;
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Tests one synchronization method. `happen` stops the learner and creates the situation that requires this
-    /// method. Then the members `others` receive writes, and the learner is restarted and must be synchronized with the
-    /// method `way`.
+    /// Tests one synchronization method. `happen` stops the learner and sets up the situation that calls for this
+    /// method. Writes are then sent through the members in `others`. Finally, the learner is restarted and must be
+    /// synchronized by the method `way`.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -269,7 +269,7 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Identify zebu's log lines by their combination of fields, which is unique.
+        // Zebu's log lines are identified by their unique combination of fields.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
             let trunc = has(&["WARN", " to=0x"]);

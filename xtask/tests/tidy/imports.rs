@@ -1,4 +1,5 @@
-//! The top-level modules of the server form layers, so a reader can understand a module without those that use it.
+//! The server's top-level modules form layers, so each module can be understood without reading the modules that use
+//! it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ fn modules_of_the_server_do_not_import_each_other_in_a_circle() {
         }
     }
     assert!(imports["server"].contains("shared"), "the imports were not found");
-    // A module is in no circle if it imports none of the remaining modules, or if none of them imports it.
+    // A module cannot be part of a cycle if it imports none of the remaining modules, or if none of them imports it.
     while let Some((outside, _)) = imports.iter().find(|(module, used)| {
         !used.iter().any(|other| imports.contains_key(other)) || !imports.values().any(|used| used.contains(*module))
     }) {
@@ -35,7 +36,7 @@ fn modules_of_the_server_do_not_import_each_other_in_a_circle() {
     expect_none(&imports.keys().map(finding).collect::<Vec<_>>());
 }
 
-/// Returns the first name of each path in an import.
+/// Returns the first segment of each path in an import.
 fn first_names(import: &UseTree) -> Vec<String> {
     match import {
         UseTree::Path(path) => vec![path.ident.to_string()],

@@ -3,7 +3,7 @@
 //! - [`crates`]: allowed dependencies between crates, lint settings, and the map in `ARCHITECTURE.md`;
 //! - [`purity`]: the pure crates do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
-//! - [`imports`]: the modules of the server do not import each other in a circle;
+//! - [`imports`]: the server's modules have no import cycles;
 //! - [`text`]: text that must not appear in any file of the project.
 //!
 //! A check returns a list of findings, each of which names the file at fault. The check passes if the list is empty.

@@ -34,7 +34,7 @@ fn every_source_file_is_reached_by_a_mod() {
     expect_none(&findings);
 }
 
-/// Returns the source files that belong to a library when it is not built for tests.
+/// Returns the source files included in a non-test build of a library.
 pub(crate) fn reached_without_tests(root: &Path) -> BTreeSet<PathBuf> {
     let mut reached = BTreeSet::new();
     reach(root, Tests::Out, &mut reached);

@@ -1,7 +1,7 @@
 //! The boundary of the pure crates: they must not access files, sockets, clocks or randomness.
 //!
-//! With `#![no_std]`, such access is a compile error in their own code. These checks ensure that the attribute is still
-//! present, that no code uses `std` by name, and that no dependency enables `std` through its features.
+//! With `#![no_std]`, such access is a compile error in the crates' own code. These checks ensure that the attribute is
+//! still present, that no code uses `std` by name, and that no dependency enables `std` through its features.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -115,8 +115,7 @@ fn compiled() -> Vec<Artifact> {
     for package in pure_packages() {
         command.args(["--package", &package.name]);
     }
-    // With an explicit target, cargo puts the files of macros and build scripts, which run on this machine, into a
-    // separate folder.
+    // With an explicit target, cargo puts host artifacts (macros and build scripts) into a separate folder.
     command.args(["--target", &host]);
     // Use a separate target folder: this test runs inside a cargo process that may hold the lock on the usual one.
     let target = Workspace::locate().target().join("tidy");
@@ -155,7 +154,7 @@ fn host() -> String {
     line.unwrap().to_owned()
 }
 
-/// Returns whether a library declares `no_std`, either always or unless a feature enables `std`.
+/// Returns whether a library declares `no_std`, either unconditionally or depending on a feature.
 fn says_no_std(root: &Path) -> bool {
     let attributes = tree::parse(root).attrs;
     attributes
@@ -163,7 +162,7 @@ fn says_no_std(root: &Path) -> bool {
         .any(|attribute| attribute.to_token_stream().to_string().contains("no_std"))
 }
 
-/// Returns the numbers of the lines outside test code that use the name `std`.
+/// Returns the line numbers where non-test code uses the name `std`.
 fn lines_with_std(mut file: syn::File) -> Vec<usize> {
     WithoutTests.visit_file_mut(&mut file);
     let mut lines = Vec::new();
@@ -182,7 +181,7 @@ fn find_std(tokens: TokenStream, lines: &mut Vec<usize>) {
     }
 }
 
-/// Removes items that are compiled only for tests. Conditions such as `feature = "std"` remain in the code, but
+/// Removes test-only items. Conditions such as `feature = "std"` stay in the code, which is harmless because
 /// [`find_std`] ignores string literals.
 struct WithoutTests;
 

@@ -5,7 +5,7 @@ use std::fs;
 use crate::expect_none;
 use crate::tree;
 
-/// Parts of paths that exist only on a specific machine.
+/// Path fragments that are specific to one machine.
 const MACHINE_PATHS: [&str; 5] = [
     concat!("/ro", "ot/"),
     concat!("/ho", "me/"),
@@ -84,7 +84,7 @@ fn nothing_is_left_unfinished_or_ignored() {
 fn text_files_end_with_one_newline_and_have_unix_line_ends() {
     let mut findings = Vec::new();
     for file in tree::files() {
-        // Skip recorded bytes, which may look like text by chance and must not be changed.
+        // Skip files of recorded bytes. They may happen to look like text, but must not be changed.
         let recorded = file
             .components()
             .any(|part| part.as_os_str() == "testdata" || part.as_os_str() == "corpus");

@@ -48,7 +48,7 @@ fn members() -> Arc<QuorumConfig> {
     Arc::new(members)
 }
 
-/// Server 1, which follows server 3 in epoch 2. Its memory holds transactions 3, 4 and 5 of epoch 1.
+/// Server 1, following server 3 in epoch 2. It has transactions 3, 4 and 5 of epoch 1 in memory.
 struct Follower {
     peer: Peer,
     now: Millis,
@@ -225,8 +225,8 @@ fn is_closed(effects: &[LeaderEffect], id: LearnerId) -> bool {
     matches!(effects, [LeaderEffect::Close(closed, _)] if *closed == id)
 }
 
-/// ZOOKEEPER-5088: a proposal that the follower received during its own synchronization reaches the observers once it
-/// is committed.
+/// ZOOKEEPER-5088: proposals that the follower received while synchronizing reach the observers once they are
+/// committed.
 #[test]
 fn proposals_from_the_own_synchronization_reach_observers_when_committed() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);
@@ -331,8 +331,8 @@ fn transactions_that_left_memory_reach_an_observer_from_the_log() {
     assert_eq!(follower.taken(), vec![new_leader()]);
 }
 
-/// An observer with newer transactions waits until the follower knows that they are committed. A Java follower does not
-/// wait, and makes the observer remove committed transactions.
+/// An observer that is ahead waits until the follower learns that the extra transactions are committed. A Java follower
+/// instead makes the observer truncate committed transactions.
 #[test]
 fn an_observer_that_is_ahead_waits_for_the_follower() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);
@@ -414,7 +414,7 @@ fn observers_are_pinged_and_silent_ones_closed() {
     let half = TICK_MS / 2;
     assert_eq!(follower.tick(half), vec![ping.clone()]);
     assert_eq!(follower.said(OBSERVER, &PONG), vec![]);
-    // The leader keeps sending pings to the follower, but they do not extend the time limit of the silent observer.
+    // The leader keeps pinging the follower, but these pings do not reset the silent observer's timeout.
     for _ in 0..10 {
         follower.hear(LeaderMessage::Ping { zxid: zxid(2, 0) });
         assert_eq!(follower.tick(half), vec![ping.clone()]);

@@ -38,12 +38,12 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Reports a configuration change that another server has seen, but that may not be committed. The voters in the
-    /// new configuration may elect a leader, so a server that is looking for a leader must know them.
+    /// Reports a possibly uncommitted configuration change seen by another server. A server looking for a leader needs
+    /// to know the new voters, because they may elect one.
     ///
-    /// Java ZooKeeper servers do not send each other uncommitted changes. If only the voters in an uncommitted
-    /// configuration can elect a leader, servers that do not know this configuration ignore that leader, and the
-    /// ensemble may stay without one.
+    /// Java ZooKeeper servers do not exchange uncommitted changes, which can leave the ensemble without a leader. If
+    /// only the voters of an uncommitted configuration can elect a leader, servers unaware of that configuration ignore
+    /// the result.
     pub fn change_heard(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
         if is_looking && self.config.members.hear(config) {

@@ -1,4 +1,4 @@
-//! The election, and the beginning of the role that results from it.
+//! Runs the election and starts the resulting role.
 
 use super::*;
 
@@ -19,8 +19,8 @@ impl Peer {
             history.last()
         );
         self.own.last_zxid = last_zxid;
-        // A crash may have interrupted the transfer of a leader's history before `currentEpoch` was saved. In that
-        // case, the correct epoch is that of the last transaction.
+        // A crash during synchronization may have left `currentEpoch` unsaved. In that case, use the epoch of the last
+        // transaction.
         self.own.current_epoch = self.own.current_epoch.max(last_zxid.epoch());
         self.role = Role::Looking(history);
         self.forget_unlogged(last_zxid, out);
@@ -39,7 +39,7 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server prefers any other leader that has the same history, for example because its disk is
+    /// Sets whether this server defers to any other candidate with the same history, for example because its disk is
     /// nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
@@ -74,9 +74,9 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Gives up the leadership if a supporter looks for a leader again while this server still waits for a quorum.
-    /// Without that supporter, the server might wait for the whole `initLimit`, which is longer than another election
-    /// takes (ZOOKEEPER-3109).
+    /// Gives up leadership if a supporter starts a new election while this server is still waiting for a quorum.
+    /// Otherwise, this server might wait out the full `initLimit`, which takes longer than a new election
+    /// (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {

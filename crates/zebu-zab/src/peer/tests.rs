@@ -36,7 +36,7 @@ fn says(state: PeerState, leader: i64, round: i64) -> Notification {
     }
 }
 
-/// Returns the settings of server 1 as a voter of `members`.
+/// Returns the settings of server 1, one of the voters in `members`.
 fn voter(members: Members) -> PeerConfig {
     PeerConfig {
         sid: Sid(1),
@@ -87,8 +87,8 @@ fn settles_at(peer: &mut Peer, now: Millis, from: i64, notification: &Notificati
     out.iter().any(|effect| matches!(effect, Effect::Settle { .. }))
 }
 
-/// Found by chaos tests: an elected server could no longer get a quorum of followers, but looked for a leader again
-/// only after `initLimit` had passed.
+/// Found by chaos tests: an elected server could no longer reach a quorum, but still waited out `initLimit` before
+/// starting a new election.
 #[test]
 fn an_elected_server_looks_again_when_no_quorum_can_come() {
     let mut peer = elected();
@@ -117,8 +117,8 @@ fn an_elected_server_looks_again_when_voters_prefer_another() {
     assert!(settles(&mut peer, 2, &says(PeerState::Looking, 3, 1)));
 }
 
-/// If the membership is fixed, configurations from other servers are ignored. Java ZooKeeper adopts them, or restarts
-/// the election repeatedly because of them (ZOOKEEPER-3829, 3814, 2819).
+/// If the membership is fixed, configurations from other servers are ignored. Java ZooKeeper either adopts such
+/// configurations or keeps restarting the election (ZOOKEEPER-3829, 3814, 2819).
 #[test]
 fn lists_of_others_are_ignored_where_nothing_may_change() {
     let mut peer = looking();
@@ -132,8 +132,8 @@ fn lists_of_others_are_ignored_where_nothing_may_change() {
     assert_eq!(peer.members().committed(), members().committed());
 }
 
-/// An elected server that is still waiting for a quorum gives up after a time limit if one of its supporters looks for
-/// a leader again (ZOOKEEPER-3109).
+/// If a supporter starts a new election, an elected server still waiting for a quorum gives up after a timeout
+/// (ZOOKEEPER-3109).
 #[test]
 fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let looking = says(PeerState::Looking, 1, 1);
@@ -152,8 +152,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let following = says(PeerState::Following, 1, 1);
     assert!(!settles_at(&mut waiting(Some(300)), late, 2, &following));
 
-    // Once a quorum has reported its accepted epochs, the server no longer gives up when a supporter looks for a leader
-    // again.
+    // Once a quorum of voters have reported their accepted epochs, losing a supporter no longer makes the server give
+    // up.
     let mut peer = waiting(Some(300));
     let mut out = Vec::new();
     peer.learner_connected(LearnerId(1), Millis(2), &mut out);
@@ -166,8 +166,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// A configuration change is truncated from the log. The leader that requested the truncation fails while this server
-/// logs later transactions.
+/// A leader has this server truncate a configuration change from its log. That leader then fails while this server is
+/// logging later transactions.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -240,7 +240,7 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// The leader of epoch 9 failed when this server had saved the epoch, but a quorum had not. The next leader announces
+/// The leader of epoch 9 failed after this server saved the epoch, but before a quorum did. The next leader announces
 /// epoch 8 until it is established, and may need this server for a quorum.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
@@ -256,9 +256,9 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// Only this server has accepted epoch 9, so the leader of epoch 8 refuses it. The leader resigns as soon as it knows
-/// that this server's history is not newer. This server's disk is nearly full, so it proposes nobody, but it still
-/// reports its history to the leader that refused it.
+/// Only this server has accepted epoch 9, so the leader of epoch 8 refuses it. The leader resigns once it learns that
+/// this server's history is no newer than its own. With a nearly full disk, this server proposes no candidate, but must
+/// still report its history to that leader.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -292,8 +292,7 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// Returns server 1 after server 3 has reported that it leads, and server 2 that it follows server 3. Both report
-/// `epoch`.
+/// Returns server 1 after it has learned that server 3 is leading and server 2 is following. Both report `epoch`.
 fn meets_leader_of(epoch: i64, own: OwnHistory, is_untrusted: bool) -> Peer {
     let config = PeerConfig {
         is_untrusted,

@@ -65,7 +65,7 @@ const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without 
 pub(super) struct Known(BTreeSet<usize>);
 
 impl Known {
-    /// Returns whether the known differences allow this line to appear in only one product's response to the request.
+    /// Returns whether a known difference explains why only one product's response to the request contains this line.
     pub(super) fn allows(&mut self, request: &str, line: &str) -> bool {
         let found = DIFFERENCES
             .iter()

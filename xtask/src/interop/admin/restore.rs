@@ -1,7 +1,7 @@
 //! Restores a snapshot in an ensemble that zebu leads and Java servers follow.
 //!
-//! All members must have the same tree afterwards, with the digests that the leader expects, and must still have it
-//! after a restart.
+//! Afterwards, all members must have the same tree and agree with the leader's digests. This must still hold after a
+//! restart.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const PROGRAMS: [Product; 3] = [
 const LEADER: usize = 2;
 const SUPER: &str = "digest super:secret";
 const TIMEOUT_MS: i32 = 30_000;
-/// Time to live of a node, in milliseconds. It is longer than this test takes.
+/// Time to live of a node, in milliseconds. Long enough to outlast the test.
 const TTL_MS: i64 = 3_600_000;
 
 /// The whole run is one check.
@@ -163,8 +163,8 @@ fn all(session: &mut Session, ops: &[Op]) -> Result<()> {
 /// Compares the leader's tree with the one in the snapshot, and all members with each other.
 fn differences(wanted: &Tree, clients: &[SocketAddr]) -> Result<Vec<String>> {
     let found = tree::read(clients[LEADER])?;
-    // Compare only fields that a restore preserves. It assigns new times and zxids, and may increase some counters of
-    // existing nodes.
+    // Compare only the fields that a restore preserves. A restore assigns new timestamps and zxids, and may increase
+    // some counters of existing nodes.
     let restored = |tree: &Tree| -> Vec<String> {
         let nodes = tree.iter().filter(|(path, _)| !path.ends_with("/zookeeper_stats"));
         let node = |(path, node): (&String, &tree::Node)| {

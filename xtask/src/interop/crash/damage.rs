@@ -212,8 +212,8 @@ fn middle(folder: &Path) -> Result<PathBuf> {
     Ok(logs[logs.len() / 2].clone())
 }
 
-/// Returns the name of the log file that follows `log`. If transactions are missing before this file, the server names
-/// it in the error message.
+/// Returns the name of the log file after `log`. The server names that file in its error message if preceding
+/// transactions are missing.
 fn behind(folder: &Path, log: &Path) -> Result<String> {
     let next = files(folder, "log.")?
         .into_iter()

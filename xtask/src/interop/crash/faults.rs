@@ -1,8 +1,8 @@
-//! A disk that fails under load. The server must exit with the documented exit code and name a remedy. Once the disk
-//! works again, all acknowledged data must still be there.
+//! Tests disk failures under load. The server must exit with the documented exit code and suggest a remedy. Once the
+//! disk works again, all acknowledged data must still be there.
 //!
-//! `interop/faults/faults.c` causes the faults: it is preloaded into the server and makes selected system calls fail.
-//! One fault is real rather than simulated: the operating system enforces a limit on the file size.
+//! `interop/faults/faults.c` injects the faults: it is preloaded into the server and makes selected system calls fail.
+//! One fault is real rather than simulated: a file size limit enforced by the operating system.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -24,8 +24,8 @@ const SETUP: Setup = Setup {
     separate_log: true,
 };
 
-/// A configuration in which the log reaches the limit on the file size before a snapshot is created. Otherwise the
-/// snapshot, which is larger than the log, would reach the limit first.
+/// A configuration in which the log reaches the file size limit before any snapshot is taken. A snapshot is larger than
+/// the log and would otherwise reach the limit first.
 const SETUP_WITHOUT_SNAPSHOTS: Setup = Setup {
     name: "failing disk without snapshots",
     lines: &["snapCount=1000000", "preAllocSize=16", "txnLogSizeLimitInKb=64"],
@@ -47,11 +47,11 @@ enum When {
 struct Fault {
     name: &'static str,
     when: When,
-    /// The fault to cause, in the format that `faults.c` reads.
+    /// The fault to inject, in the format that `faults.c` reads.
     faults: &'static str,
     /// Maximum file size in bytes; 0 for no limit.
     file_bytes: u32,
-    /// Expected exit code. There are several if timing determines which file the fault affects.
+    /// Acceptable exit codes. There is more than one if the affected file depends on timing.
     codes: &'static [i32],
     /// Strings that the error message must contain: the location, the cause, and the remedy.
     words: &'static [&'static str],
@@ -61,7 +61,7 @@ const SPACE: &str = "Free space on that disk";
 const DISK: &str = "Check the disk";
 
 /// The faults to test. Expected exit codes: 11 for the log, 10 for snapshots, 3 for the data directory. Patterns such
-/// as `.log.` match files that are still incomplete, because their names have a prefix.
+/// as `.log.` match incomplete files, whose names carry a temporary prefix.
 const FAULTS: &[Fault] = &[
     Fault {
         name: "the disk is full when the log is written",
@@ -98,7 +98,7 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of the log fails",
         when: When::Serving,
-        // Let the ninth fsync of the folder fail. The server makes the first few when it starts, and two more for each
+        // Fail the ninth fsync of the folder. The server syncs the folder a few times at startup, and twice for each
         // new log file.
         faults: "sync:/log/version-2$:9:once:EIO",
         file_bytes: 0,
@@ -176,7 +176,7 @@ const FAULTS: &[Fault] = &[
 /// Runs the tests as a step of `cargo xtask test`. Each fault is one check.
 ///
 /// # Errors
-/// When the library that causes the faults cannot be built.
+/// When the fault injection library cannot be built.
 pub fn run(context: &Context) -> Result<Tally> {
     let library = build(context)?;
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -196,7 +196,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Compiles the library that causes the faults into the target folder.
+/// Compiles the fault injection library into the target folder.
 fn build(context: &Context) -> Result<PathBuf> {
     let workspace = context.workspace();
     let folder = workspace.interop_target("faults");
@@ -211,7 +211,7 @@ fn build(context: &Context) -> Result<PathBuf> {
     Ok(library)
 }
 
-/// Causes one fault, with load on the server before and after it. Returns the server's error message.
+/// Injects one fault, with the server under load before and after. Returns the server's error message.
 fn fail(context: &Context, fault: &Fault, library: &std::path::Path, seed: u64, number: usize) -> Result<String> {
     let setup = if fault.file_bytes > 0 {
         &SETUP_WITHOUT_SNAPSHOTS

@@ -31,8 +31,8 @@ const KEEPS: usize = 5;
 const BUSY: Habits = Habits {
     session_ms: 30_000,
     lives_ms: 30_000,
-    // A single server must reply to every request while it is running. The time limit is high, because the slowest
-    // replies on a loaded machine wait for several fsyncs.
+    // A standalone server must reply to every request while it is running. The timeout is generous, because a reply may
+    // wait for several fsyncs on a loaded machine.
     patience: Duration::from_secs(30),
     must_answer: true,
     think: Duration::ZERO,
@@ -53,13 +53,13 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Number of acknowledged writes after the one that is damaged. After its restart, the server must use fewer
-/// transactions than this to create and end sessions. Otherwise, its last zxid would reach the one that its clients
-/// have seen, and it would not reject them.
+/// Number of acknowledged writes after the damaged one. Must exceed the number of transactions that the restarted
+/// server spends on creating and ending sessions. Otherwise the server would catch up with the last zxid its clients
+/// saw, and would not reject them.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
-/// Time limit for a server to exit when it is stopped or finds a fault. It may have to finish a snapshot first.
+/// Time limit for a server to exit after a stop request or a fault. The server may have to finish a snapshot first.
 const END_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of violations to report.
 const SHOWN: usize = 4;
@@ -213,8 +213,8 @@ impl Life {
 
     /// Runs all clients, and kills or stops the server while they work.
     fn load_until(&mut self, end: End) -> Result<()> {
-        // Choose how long to put load on the server. Most times are short, so that the first moments after a server's
-        // start are also tested often.
+        // Choose how long to run the load. Most runs are short, so that the moments just after startup are tested
+        // often.
         let load_ms = match self.random.below(4) {
             0 => self.random.below(30),
             1 | 2 => self.random.below(300),
@@ -232,7 +232,7 @@ impl Life {
             server.process().ended()
         })?;
         if end == End::Stop {
-            // A server that is stopped rather than killed must not carry out requests without replying to them.
+            // On a graceful stop, the server must reply to every request that it carries out.
             for record in &mut self.load.records_mut()[before..] {
                 if record.outcome == Outcome::Unknown {
                     record.outcome = Outcome::Rejected { code: 0 };
@@ -290,7 +290,7 @@ impl Life {
     }
 
     /// Damages the files of a killed server, and checks how the next server reacts. If that server refuses to start,
-    /// restores a copy made before the damage. Then checks the data. Returns the server's message.
+    /// restores the files from a backup. Then checks the data and returns the server's message.
     pub(super) fn damage(&mut self, harm: fn(&Path) -> Result<String>, expected: Expected) -> Result<String> {
         self.load_until(End::Kill)?;
         let data = self.dir.path().join("data");
@@ -351,8 +351,7 @@ impl Life {
         self.check(Vec::new())
     }
 
-    /// Checks the clients' histories. Fails if they contain violations, or if `violations` already lists some that were
-    /// found earlier.
+    /// Checks the clients' histories. Fails on any violation, including earlier ones passed in `violations`.
     fn check(&mut self, mut violations: Vec<Violation>) -> Result<()> {
         let report = self.load.judge();
         self.figures.acknowledged = report.writes;
@@ -431,9 +430,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Kills servers under load until the newest log file contains an acknowledged write that can be damaged. Other
-    /// writes must follow it, so that the damage does not look like an interrupted last write. Others must precede it,
-    /// so that the file does not look empty.
+    /// Kills servers under load until the newest log file contains an acknowledged write suitable for damaging. The
+    /// write must not be the last in the file, or the damage would look like a torn write. Nor may it be the first, or
+    /// the file would look empty.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

@@ -1,5 +1,5 @@
-//! Converts a data directory (as loaded by Java) and the data of a running server (as seen by a client) to the same
-//! text format, so that they can be compared.
+//! Dumps a data directory (as loaded by Java) and a running server (as seen by a client) in the same text format, for
+//! comparison.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -22,8 +22,7 @@ pub(crate) const FAST_START: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSe
 /// Maximum number of differences to show, because one fault can cause many.
 const SHOWN_MAX: usize = 6;
 
-/// The lines of a dump. The key of each line states what the line describes, such as `node<TAB>/path` for a node or
-/// `session<TAB>0x1` for a session.
+/// The lines of a dump, keyed by subject, such as `node<TAB>/path` for a node or `session<TAB>0x1` for a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Dump {
     lines: BTreeMap<String, String>,
@@ -68,9 +67,9 @@ impl Dump {
         self
     }
 
-    /// Removes temporary digest mismatches, which come from snapshots that Java writes while the tree is changing. A
-    /// tree loaded from such a snapshot does not match the digests of the first transactions, but is correct at the
-    /// end.
+    /// Removes the temporary digest mismatches caused by Java's fuzzy snapshots, which are written while the tree is
+    /// changing. A tree loaded from such a snapshot does not match the digests of the first replayed transactions, but
+    /// ends up correct.
     pub(crate) fn without_fuzzy_mismatches(mut self) -> Self {
         self.lines
             .retain(|key, line| !(key.starts_with("mismatch") && line.ends_with("\tfuzzy")));
@@ -221,9 +220,8 @@ impl Loader {
     }
 }
 
-/// Removes empty log files. A server leaves one if it is killed between creating the file and writing its first byte.
-/// Java 3.8.0 refuses to start on such a directory until the operator removes the file; later releases remove it
-/// automatically.
+/// Removes empty log files, which appear if a server is killed between creating a log and writing its first byte. Java
+/// 3.8.0 refuses to start until the operator removes such a file; later releases remove it automatically.
 pub(crate) fn remove_empty_logs(folder: &Path) -> Result<()> {
     for entry in fs::read_dir(folder.join("version-2"))? {
         let entry = entry?;
@@ -235,7 +233,7 @@ pub(crate) fn remove_empty_logs(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads all data that a server serves, in a session that is then closed. No other client may write at the same time.
+/// Reads all of a server's data through a temporary session. No other client may write at the same time.
 pub(crate) fn live(address: SocketAddr) -> Result<Dump> {
     let mut session = Session::open(address, 10_000)?;
     session.must(&Op::Auth {

@@ -38,9 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) enum Lists {
     /// A new ACL each time.
     New,
-    /// An ACL that other nodes already have. Java servers write the table of ACLs to a snapshot first and the nodes
-    /// later, while they continue to serve clients. If a node meanwhile gets an ACL that is missing from the table, no
-    /// Java server can load the snapshot.
+    /// An ACL already used by other nodes. A Java snapshot stores the ACL table before the nodes, and the server keeps
+    /// serving clients in between. If a node gets a new ACL in that window, no Java server can load the snapshot.
     Known,
 }
 
@@ -52,7 +51,7 @@ pub(super) struct Kept {
     pub(super) paths: Vec<String>,
 }
 
-/// Puts load on one server after another, and keeps track of the sessions that later servers must know.
+/// Puts load on one server after another, and tracks the sessions that must survive on later servers.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     hop: u64,
@@ -173,7 +172,7 @@ impl Load {
         Ok(())
     }
 
-    /// Lets many clients write concurrently. Returns when they are done or the server has been killed. `acknowledged`
+    /// Runs many clients that write concurrently. Returns when they are done or the server is killed. `acknowledged`
     /// counts the replies, so that another thread can kill the server halfway.
     pub(super) fn crowd(&mut self, address: SocketAddr, lists: Lists, acknowledged: &AtomicU64) -> Result<()> {
         let hop = self.hop;
@@ -328,8 +327,8 @@ fn transactions(session: &mut Session, root: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sets a quota and creates nodes that count towards it. The server stores the usage in a node that no transaction
-/// writes.
+/// Sets a quota and creates nodes that count towards it. The server updates the usage node directly, without a
+/// transaction.
 fn quota(session: &mut Session, root: &str) -> Result<()> {
     let counted = format!("{root}/quota");
     session.must(&Op::create(&counted, "counted"))?;
@@ -399,7 +398,7 @@ fn one_of_the_crowd(
     Ok(())
 }
 
-/// Returns the write with this number. Most writes create nodes; some change nodes that earlier writes created.
+/// Returns the n-th write request. Most requests create nodes; some change nodes created earlier.
 fn crowd_write(root: &str, number: u64, write: u64, lists: Lists) -> Op {
     let older = write / 2;
     let data = |length: u64| vec![b'a' + u8::try_from(number).unwrap_or(0); usize::try_from(length).unwrap_or(0)];

@@ -34,7 +34,7 @@ const RAW_PROFILES: &[&str] = &["full", "fresh", "plain", "enforce", "open", "re
 #[derive(Debug)]
 pub(super) struct Driver {
     name: String,
-    /// Command line of the driver, up to the server's address.
+    /// The part of the driver's command line before the server address.
     program: Vec<OsString>,
     /// The server configurations that the driver needs, named after their files in `interop/drivers/profiles`.
     profiles: &'static [&'static str],

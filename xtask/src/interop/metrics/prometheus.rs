@@ -146,8 +146,8 @@ impl Prometheus {
             .collect())
     }
 
-    /// Repeats a query until it returns the expected result. Until then, `ask` returns a description of the current
-    /// state, which is included in the error message if the time limit is reached.
+    /// Repeats a query until it returns the expected result. On each failed attempt, `ask` describes the current state,
+    /// for use in the timeout error.
     fn wait(&self, failure: &str, ask: impl Fn(&Self) -> Result<Result<(), String>>) -> Result<()> {
         let deadline = Instant::now() + WITHIN;
         loop {

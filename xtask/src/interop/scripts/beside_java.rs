@@ -15,7 +15,7 @@ use zebu_testkit::java::JavaVersion;
 use zebu_testkit::ports;
 use zebu_testkit::process;
 
-/// Time limit for a server to start serving clients. On a loaded machine, a JVM has taken 5 seconds.
+/// Time limit for a server to start serving clients. JVMs have been seen to take 5 seconds on a loaded machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// Interval between two checks of a server.
 const POLL: Duration = Duration::from_millis(20);
@@ -87,7 +87,7 @@ pub(super) fn run(context: &Context, here: &Path) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Creates links to Debian's scripts next to a different `zkEnv.sh`, because the packaged one refers to system
+/// Links Debian's scripts into a folder with a replacement `zkEnv.sh`, because the packaged `zkEnv.sh` refers to system
 /// directories.
 fn java_scripts(context: &Context, home: &Path) -> Result<PathBuf> {
     let bin = home.join("bin");
@@ -141,8 +141,8 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
             // take much longer.
             wait_until_serving(port)?;
         }
-        // Ignore the messages of zkCli on standard error, which differ: Java's zkCli warns about obsolete syntax, and
-        // lists all commands after an unknown one.
+        // Ignore zkCli's standard error, which differs between the products: Java's zkCli warns about obsolete syntax,
+        // and prints the command list after an unknown command.
         let errors = if *script == "zkServer.sh" {
             errors
         } else {
@@ -150,8 +150,7 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
         };
         // Java 3.8 prints no zxid.
         let out = out.replace(" zxid: -1\n", "\n");
-        // Remove these connection events, because Java prints them from another thread and may exit before it prints
-        // them.
+        // Remove these connection events. Java prints them from another thread, so they may be lost at exit.
         let mut out = out.replace(&event("Closed"), "");
         if words_as_written.ends_with("nosuch") {
             out = out.replace(&event("SyncConnected"), "");
@@ -208,8 +207,8 @@ fn look_for_port(scripts: &Path, (static_lines, dynamic_lines, myid): &(&str, &s
     Ok(format!("{out}exit code {code}").replace(&port, "PORT"))
 }
 
-/// Runs a command with its output redirected to files, because a server that it starts in the background would keep
-/// pipes open.
+/// Runs a command with its output redirected to files. Pipes would be held open by any server that the command starts
+/// in the background.
 fn call(mut command: Command, input: &str) -> Result<(String, String, i32)> {
     let dir = tempfile::tempdir().context("no temporary folder")?;
     let [stdin, stdout, stderr] = ["in", "out", "err"].map(|name| dir.path().join(name));

@@ -53,7 +53,7 @@ impl<'a> Authority<'a> {
         &self.folder
     }
 
-    /// Issues a certificate for a client. It is also valid for a server on this machine.
+    /// Issues a client certificate that also works as a server certificate on this machine.
     pub(super) fn issue(&self, name: &str) -> Result<()> {
         let (certificate, key, request) = (format!("{name}.pem"), format!("{name}.key"), format!("{name}.csr"));
         let subject = format!("{ORGANIZATION}/CN={name}");

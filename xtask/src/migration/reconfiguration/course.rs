@@ -30,8 +30,7 @@ const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const CHANGES_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit, after the reply to a change, for every member to store the new server list and show it to clients.
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
-/// How long to wait for a change to take effect if its reply was lost. If it does not take effect by then, it is
-/// requested again.
+/// How long to wait for a change to take effect when the reply was lost. After that, the request is sent again.
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
@@ -84,8 +83,8 @@ pub(super) struct Course<'a> {
 }
 
 impl<'a> Course<'a> {
-    /// Prepares the changes to an ensemble that has not been started yet. Members that join later are removed from
-    /// `ensemble` until then.
+    /// Prepares the membership changes for an ensemble that has not been started yet. Members that join later are kept
+    /// out of `ensemble` until their turn.
     pub(super) fn new(context: &'a Context, case: &Case, mut ensemble: Ensemble, seed: u64) -> Self {
         let later: Vec<u8> = ensemble.members()[FOUNDERS..].iter().map(Member::sid).collect();
         let waiting = later.into_iter().filter_map(|sid| ensemble.take(sid)).collect();
@@ -104,7 +103,7 @@ impl<'a> Course<'a> {
         }
     }
 
-    /// Appends the last log lines of every member, even of those that have left, to an error.
+    /// Adds the last log lines of every current and former member to an error.
     pub(super) fn explain(&mut self, error: Error) -> Error {
         self.left.drain(..).for_each(|member| self.ensemble.put(member));
         self.ensemble.explain(error)
@@ -188,7 +187,7 @@ impl<'a> Course<'a> {
         })
     }
 
-    /// Returns the id of a random member other than `not`.
+    /// Returns the id of a random member, excluding the id passed as `not`.
     fn other_than(&mut self, not: u8) -> u8 {
         let members = self.ensemble.members().iter().map(Member::sid);
         let others: Vec<u8> = members.filter(|sid| *sid != not).collect();
@@ -282,8 +281,8 @@ impl<'a> Course<'a> {
             .collect()
     }
 
-    /// Changes the server list, using a client connected to a random member. If servers are to leave, the client is
-    /// connected to one of them.
+    /// Changes the server list through a client connected to a random member. If the change removes servers, the client
+    /// connects to one of those servers.
     fn change(&mut self, op: &Op, expected: &Entries, leavers: &mut [Member]) -> Result<()> {
         let deadline = Instant::now() + CHANGES_WITHIN;
         let mut crashes = self.crashes;
@@ -316,7 +315,8 @@ impl<'a> Course<'a> {
                     thread::sleep(POLL);
                 }
                 Ok((err, _)) => bail!("a change is refused with {err}"),
-                // The server may exit before it replies. The other members then show whether the change was made.
+                // The server may exit before it replies. In that case, check the other members to see whether the
+                // change took effect.
                 Err(error) => {
                     self.context
                         .say(&format!("{}: no answer to a change: {error:#}", self.name));
@@ -360,7 +360,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the index of the leader in a list of the current members followed by `leavers`.
+    /// Returns the leader's index, counting the current members first and then `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)
@@ -403,8 +403,8 @@ impl<'a> Course<'a> {
         Ok(list)
     }
 
-    /// Removes `leavers` from the ensemble, using a client connected to one of them. Stops these servers once clients
-    /// have completed further requests.
+    /// Removes `leavers` from the ensemble through a client connected to one of them. Stops the removed servers once
+    /// the load has made further progress.
     fn leave(&mut self, mut leavers: Vec<Member>, progress: &Progress<'_>, op: &Op) -> Result<()> {
         let entries = self.entries(|_| false);
         let changed = self.change(op, &entries, &mut leavers);
@@ -414,8 +414,8 @@ impl<'a> Course<'a> {
             progress.informed(version)?;
             progress.more(REQUESTS)?;
             for member in &mut leavers {
-                // A member that was killed after it had stored the new list refuses to start, because it is no longer a
-                // server of the ensemble.
+                // A member killed after storing the new list refuses to restart, because it no longer belongs to the
+                // ensemble.
                 if self.crashes && !member.poll_running()? {
                     continue;
                 }

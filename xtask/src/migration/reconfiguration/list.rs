@@ -116,8 +116,8 @@ pub(super) fn served_by(member: &Member) -> Result<String> {
 /// the list that clients read.
 ///
 /// # Errors
-/// When the two lists differ, `zoo.cfg` does not refer to the file or also contains a list, or the temporary file of a
-/// change still exists.
+/// When the two lists differ, `zoo.cfg` does not refer to the file, `zoo.cfg` contains a list of its own, or a change
+/// did not remove its temporary file.
 pub(super) fn kept_by(member: &Member, text: &str) -> Result<Vec<u8>> {
     let version = List::parse(text)?.version;
     let zoo_cfg = member.folder().join("zoo.cfg");

@@ -1,5 +1,4 @@
-//! `cargo xtask reconfig`: changes the servers of ensembles under load, with zebu servers only and with Java servers
-//! too.
+//! `cargo xtask reconfig`: changes the membership of zebu-only and mixed zebu/Java ensembles under load.
 //!
 //! Two servers join an ensemble of three. One server becomes an observer and then a voter again. The leader and another
 //! server leave. Finally, a single change replaces the remaining three servers by three new ones. Clients may lose
@@ -179,7 +178,7 @@ impl Case {
     }
 }
 
-/// Returns the configuration of the members: that of [`super::matrix`], plus a user that may change the server list.
+/// Returns the members' configuration: the same as in [`super::matrix`], plus a user allowed to change the server list.
 fn setup() -> Setup {
     let mut setup = super::matrix::setup(false);
     setup.founders = Some(FOUNDERS);
