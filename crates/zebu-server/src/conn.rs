@@ -19,12 +19,11 @@ use crate::java_text::Host;
 use crate::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
 use crate::outbox::Outbox;
 
-/// The state of a connection that several threads share. The read half of the socket is not part of it: it belongs to
-/// the task that serves the connection.
+/// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
 pub(crate) struct Conn {
     pub(crate) id: ConnId,
     pub(crate) peer: SocketAddr,
-    /// Whether the client has connected to the port that accepts only TLS (`secureClientPort`).
+    /// Whether the client connected to the TLS-only port (`secureClientPort`).
     pub(crate) is_on_secure_port: bool,
     pub(crate) opened: Millis,
     pub(crate) established_at: OnceLock<WallMillis>,
@@ -39,8 +38,8 @@ pub(crate) struct Conn {
     pub(crate) wake: Notify,
     /// Number of requests in flight.
     pub(crate) in_flight: AtomicUsize,
-    /// Whether the task that serves the connection is waiting for `in_flight` to reach zero, or for other connections to
-    /// use less of the shared limits.
+    /// Whether the connection's task is waiting, either for `in_flight` to reach zero or for other connections to free
+    /// up shared capacity.
     pub(crate) is_paused: AtomicBool,
     /// Whether the connection is paused, either until the client has read more replies, or to let other connections
     /// run.
@@ -54,7 +53,7 @@ pub(crate) struct Conn {
     awaits_session_since: AtomicU64,
     /// See [`Conn::awaits_session_until`]. 0 if the client has not asked for a session.
     awaits_session_until: AtomicU64,
-    /// Total number of bytes that the socket had accepted at the last periodic check for stalled clients.
+    /// Total bytes written to the socket as of the last periodic check for stalled clients.
     looked_at: AtomicU64,
     /// Whether the client seemed stalled at the last periodic check: output was waiting, but almost none of it had been
     /// read.
@@ -65,8 +64,8 @@ pub(crate) struct Conn {
     pub(crate) reserved: AtomicUsize,
     /// Number of bytes received so far for an incomplete request.
     pub(crate) unfinished: AtomicUsize,
-    /// Value of `unfinished` at the last periodic check, to detect clients that send too slowly. `had_paused` is the
-    /// result of that check.
+    /// Value of `unfinished` at the last periodic check, used to detect slow senders. `had_paused` records whether the
+    /// client was too slow at that check.
     unfinished_before: AtomicUsize,
     had_paused: AtomicBool,
 }
@@ -75,15 +74,15 @@ pub(crate) struct Conn {
 pub(crate) struct Progress {
     /// Number of bytes that the socket has accepted.
     pub(crate) bytes: u64,
-    /// Whether the client has stalled: in each of the last two periods between checks, output was waiting and the client
-    /// read almost none of it.
+    /// Whether the client has stalled: it read almost none of its pending output in each of the last two check
+    /// intervals.
     pub(crate) has_stalled: bool,
 }
 
-/// Maximum total size of a connection's identities. Every batch of requests for the node thread keeps them in memory,
-/// and every ACL check searches them.
+/// Maximum total size of a connection's identities. The size is limited because every request batch sent to the node
+/// thread keeps the identities in memory, and every ACL check scans them.
 const IDS_BYTES_MAX: usize = 64 << 10;
-/// Approximate memory that an identity uses in addition to its strings, in bytes.
+/// Approximate memory overhead of an identity, excluding its strings, in bytes.
 const ID_BYTES: usize = 64;
 
 const OPEN: u8 = 0;
@@ -186,7 +185,7 @@ impl Conn {
         }
     }
 
-    /// Calls `visit` for each value in unsent replies that is shared with the tree.
+    /// Calls `visit` for each value that the unsent replies share with the tree.
     pub(crate) fn each_shared(&self, visit: impl FnMut(&Value)) {
         if self.outbox.each_shared(visit) {
             self.wake.notify_one();
@@ -205,7 +204,7 @@ impl Conn {
         }
     }
 
-    /// Records that the client has asked for a session at the time `now`, and waits for it for `timeout_ms`.
+    /// Records that the client requested a session at `now` and will wait up to `timeout_ms` for it.
     pub(crate) fn await_session(&self, now: Millis, timeout_ms: u64) {
         self.awaits_session_since.store(now.0, Ordering::Relaxed);
         self.awaits_session_until
@@ -217,7 +216,7 @@ impl Conn {
         Millis(self.awaits_session_since.load(Ordering::Relaxed))
     }
 
-    /// Returns the time until which the client waits for its session, or `None` if the client has not asked for one.
+    /// Returns when the client will stop waiting for its session, or `None` if it has not requested one.
     pub(crate) fn awaits_session_until(&self) -> Option<Millis> {
         let until = self.awaits_session_until.load(Ordering::Relaxed);
         (until > 0).then_some(Millis(until))
@@ -245,7 +244,7 @@ impl Conn {
     }
 }
 
-/// Returns the identity that every client with this address has automatically.
+/// Returns the identity automatically given to any client connecting from this address.
 fn identity_of(address: IpAddr) -> Id {
     Id::new(access::IP, &Host(address).to_string())
 }

@@ -41,8 +41,8 @@ pub(crate) enum Wanted {
 impl ConnectionThrottle {
     pub(crate) fn new(config: &Config, seed: u64) -> Self {
         let bucket = config.tokens.map(|tokens| {
-            // A new session takes as many tokens as its weight. Multiply the capacity of the bucket by the weight of a
-            // global session, so that it admits as many new global sessions as it would without weights.
+            // A new session costs as many tokens as its weight. Scale the bucket's capacity by the weight of a global
+            // session, so that enabling weights does not change how many global sessions are admitted.
             let factor = if config.weight_enabled {
                 u64::from(config.global_session_weight)
             } else {
@@ -63,8 +63,8 @@ impl ConnectionThrottle {
         Self(bucket)
     }
 
-    /// Decides whether to admit a handshake, and takes its tokens from the bucket. Returns the bucket's capacity minus
-    /// the tokens that remain, or `None` if the handshake is refused.
+    /// Decides whether to admit a handshake and, if so, charges it to the bucket. Returns how many tokens the bucket is
+    /// short of full, or `None` if the handshake is refused.
     pub(crate) fn admit(&self, wanted: Wanted, now: Millis) -> Option<u64> {
         match &self.0 {
             Some(bucket) => bucket.lock().admit(wanted, now),

@@ -1,5 +1,5 @@
-//! Keeps a reserve of free disk space. If less space is free, the server refuses writes from clients, but continues to
-//! serve reads. The operator can then free some space before the disk is full, which would stop the server.
+//! Keeps a reserve of free disk space. When free space drops below the reserve, the server refuses client writes but
+//! still serves reads. This gives the operator time to free up space before a full disk stops the server.
 //!
 //! A separate thread (`room_thread`) measures the free space, because the file system may be slow to answer. All other
 //! threads only read the last result.
@@ -13,9 +13,9 @@ use crate::config::Config;
 
 /// Maximum default reserve, in bytes. Even a fast disk needs a few seconds to write this much data.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
-/// Interval between two measurements while there is plenty of free space.
+/// Interval between measurements while there is plenty of free space.
 const RELAXED: Duration = Duration::from_secs(1);
-/// Interval between two measurements while the free space is less than four times the reserve.
+/// Interval between measurements while free space is below four times the reserve.
 const ALERT: Duration = Duration::from_millis(100);
 
 /// Free and total space of a file system, in bytes.
@@ -108,7 +108,7 @@ impl DiskRoom {
         Some(place.free().saturating_sub(place.reserve()))
     }
 
-    /// Returns whether there is a reserve, for which the free space must be measured.
+    /// Returns whether free space needs measuring, which is the case whenever there is a reserve.
     pub(crate) const fn is_measured(&self) -> bool {
         !self.places.is_empty()
     }
@@ -121,8 +121,7 @@ impl DiskRoom {
     fn measure(&self, measure: impl Fn(&Path) -> Option<Space>) -> Duration {
         let mut pause = RELAXED;
         for place in &self.places {
-            // If the file system returns an error, keep the last result. If the disk has failed, writing to the log
-            // fails too.
+            // On error, keep the previous measurement. A failed disk will also show up as a failed log write.
             let Some(space) = measure(&place.dir) else { continue };
             let reserve = place.configured.unwrap_or_else(|| default_reserve(space.total));
             place.free.store(space.free, Ordering::Relaxed);
@@ -174,8 +173,8 @@ impl Place {
     }
 }
 
-/// Returns the minimum free space on a disk with `total_bytes`, in bytes. If less space is free, the server accepts no
-/// writes (`diskReserveInKb`).
+/// Returns the reserve for a disk of `total_bytes`, in bytes (`diskReserveInKb`). The server refuses writes while free
+/// space is below the reserve.
 #[must_use]
 pub fn disk_reserve_bytes(config: &Config, total_bytes: u64) -> u64 {
     config

@@ -11,14 +11,12 @@ use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
 use crate::links::events::PeerEvent;
 
-/// Maximum amount of client work, measured in requests, that the node thread takes from the queue in one step. Handling
-/// it takes a few milliseconds. The only exception is a single event that contains more requests, because they arrived
-/// in one socket read.
+/// Maximum client work that the node thread dequeues per step, measured in requests. This much takes a few milliseconds
+/// to handle. It is exceeded only when a single event carries more requests, all from one socket read.
 const CLIENT_WORK_MAX: usize = 2048;
-/// An empty queue keeps allocated memory for at most this many events.
+/// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
-/// To estimate the work that a client's requests cause, this many bytes count as one request. Most requests are
-/// shorter.
+/// Assumed request size when estimating work from a byte count. Most requests are shorter.
 const BYTES_PER_REQUEST: usize = 64;
 
 /// The [`Node`] of this server, which handles sessions and turns write requests into transactions.
@@ -27,11 +25,11 @@ pub(crate) type ServerNode = Node<ConnHandle>;
 /// A query that runs on the node thread.
 pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 
-/// A step in replacing the tree with the tree from a snapshot.
+/// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Receives a message once the changes have been applied. Dropped without a message if the changes cannot be made,
-    /// or if they may be lost because the server's role has ended.
+    /// Signalled once the changes are applied. Dropped without a signal if they cannot be made, or if they may have
+    /// been lost in a role change.
     pub(crate) done: SyncSender<()>,
 }
 
@@ -49,15 +47,15 @@ pub(crate) enum NodeEvent {
     Peer(PeerEvent),
     /// Run a query on the node thread.
     Inspect(Inspection),
-    /// A step in replacing the tree with the tree from a snapshot.
+    /// One step of restoring the tree from a snapshot.
     Restore(RestoreRequest),
     /// Finish the queued work, then end the thread.
     Stop,
 }
 
 impl NodeEvent {
-    /// Returns how much work a client's event causes, measured in requests. Returns `None` for events of this server
-    /// and its ensemble, which never wait for client events.
+    /// Returns the cost of a client event, measured in requests. Returns `None` for server and ensemble events, which
+    /// always take priority over client events.
     fn client_work(&self) -> Option<usize> {
         match self {
             Self::Requests(requests) => Some(1 + requests.frames.len() / BYTES_PER_REQUEST),
@@ -67,8 +65,8 @@ impl NodeEvent {
     }
 }
 
-/// A queue that gives its reader all events of the server and its ensemble, but only a limited number of client events
-/// at a time. Otherwise, 100,000 connections that close at the same time would delay everything else.
+/// A queue that yields all server and ensemble events at once, but only a limited number of client events at a time.
+/// Otherwise, 100,000 connections closing together would delay everything else.
 ///
 /// The queue cannot grow without bound, because the numbers of connections and of requests in flight are limited.
 pub(crate) struct NodeQueue {

@@ -18,7 +18,7 @@ pub enum ExitCode {
     DataDirectory = 3,
     /// A snapshot could not be written.
     Snapshot = 10,
-    /// The transaction log could not be written or flushed. All acknowledged writes are on disk.
+    /// Writing or flushing the transaction log failed. All acknowledged writes are on disk.
     TxnLog = 11,
 }
 

@@ -7,8 +7,8 @@ pub(crate) fn path_of(page: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page)
 }
 
-/// Checks that a page ends with the text `generated`. The text follows a comment that names `test`, the calling test. If
-/// `ZEBU_UPDATE_DOCS` is set, writes the text to the page instead.
+/// Checks that a page ends with `generated`, preceded by a comment naming the calling test, `test`. If
+/// `ZEBU_UPDATE_DOCS` is set, updates the page instead.
 pub(crate) fn check(page: &str, test: &str, generated: &str) {
     let path = path_of(page);
     let found = std::fs::read_to_string(&path).expect("the page exists");

@@ -23,9 +23,9 @@ use crate::thread::PanicGuard;
 
 /// Time limit for a client to begin the TLS handshake, and again for completing it. Source: `SslHandler` of Netty.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of concurrent handshakes per port. Other clients have to wait, which does not count toward their time
-/// limit. Without this maximum, if tens of thousands of clients connected at the same time, every handshake would be
-/// too slow to finish in time.
+/// Maximum number of concurrent handshakes per port. Further clients wait their turn, and the wait does not count
+/// toward their timeout. Without this limit, a burst of tens of thousands of clients would make every handshake time
+/// out.
 const TURNS: usize = 1000;
 /// After this time, a handshake continues but no longer counts toward the maximum number of concurrent handshakes. A
 /// silent client therefore does not delay others for long.
@@ -35,8 +35,8 @@ const TURN: Duration = Duration::from_secs(1);
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
 /// The cause of a failed TLS handshake, and the connection.
 type Failed = (String, TcpStream);
-/// A connection that can be served, with its TLS state if the client uses TLS. An error contains the connection if its
-/// client has to receive an alert.
+/// A connection ready to be served, with its TLS state if any. On error, the socket is returned if the client still
+/// needs to receive a TLS alert.
 type Ready = Result<(TcpStream, Option<Box<Secured>>), Option<TcpStream>>;
 
 /// The threads that detect TLS and perform handshakes.
@@ -125,8 +125,7 @@ impl Port {
         }
     }
 
-    /// Checks whether a client speaks TLS. Its first bytes are only inspected, and stay in the socket. Returns `None`
-    /// if the client sends nothing.
+    /// Checks whether a client speaks TLS by peeking at its first bytes. Returns `None` if the client sends nothing.
     async fn speaks_tls(&self, socket: &TcpStream, peer: SocketAddr) -> Option<bool> {
         let limit = Duration::from_millis(u64::from(self.shared.config.limits.sessionless_cnxn_timeout_ms).max(1));
         let mut first = [0; 5];
@@ -181,8 +180,7 @@ impl Port {
         let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await;
         // Ignore a socket error here: the handshake reports it.
         let count = peeked.ok()?.unwrap_or(0);
-        // If only part of the first record header has arrived, the client may still be using TLS, because no packet
-        // from a ZooKeeper client begins in this way.
+        // Treat a partial record header as possible TLS, because no ZooKeeper client packet starts with these bytes.
         if looks_like_tls(&first[..count]) == Some(false) {
             return Some(Err(("the bytes received are not TLS".to_owned(), socket)));
         }
@@ -199,7 +197,7 @@ impl Port {
         tokio::time::timeout(HANDSHAKE_TIMEOUT - TURN, handshake).await.ok()
     }
 
-    /// Returns the client's identities according to its certificate.
+    /// Returns the client's identities, taken from its certificate.
     ///
     /// Source: `X509AuthenticationProvider.handleAuthentication`.
     fn ids(&self, certificate: Option<&PeerCertificate>, peer: SocketAddr) -> Result<Vec<Id>, TlsError> {

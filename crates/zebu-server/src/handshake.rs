@@ -77,7 +77,7 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
     (4 + len, Flow::Wait)
 }
 
-/// Counts a handshake. Returns `false` if handshakes arrive too fast.
+/// Applies the connection throttle to a handshake. Returns `false` if handshakes are arriving too fast.
 fn admit(shared: &Shared, conn: &ConnHandle, wanted: Wanted) -> bool {
     let stats = &shared.stats;
     stats.received.add(1);

@@ -1,11 +1,11 @@
-//! Measures how long the threads that serve clients did not run, because the process or the machine was paused.
+//! Measures how long the client-serving threads were stalled by a pause of the process or the machine.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use zebu_proto::Millis;
 
-/// Interval between two checks of all connections, and thus between two heartbeats.
+/// Interval between checks of all connections, and thus between heartbeats.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Shows whether the threads that serve clients are running. One of these threads updates this value at each periodic
@@ -27,8 +27,8 @@ impl Heartbeat {
         let late_ms = now.since(last.plus(interval_ms()));
         self.late_ms.store(late_ms, Ordering::Relaxed);
         self.missed_ms.fetch_add(late_ms, Ordering::Relaxed);
-        // Store the time of the heartbeat after its delay. Readers load the time first, so if they see this heartbeat,
-        // they also see how late it was.
+        // Store the delay first and the timestamp second. Readers load the timestamp first, so a reader that sees this
+        // heartbeat also sees how late it was.
         self.last.store(now.0, Ordering::Release);
     }
 
@@ -42,8 +42,8 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Returns for how many milliseconds clients were served during a wait of `waited_ms` that ended at `now`. Call
-    /// this once for each wait, in order.
+    /// Given a wait of `waited_ms` ending at `now`, returns how many of those milliseconds were spent serving clients.
+    /// Call this once per wait, in order.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// After an error is logged, repetitions from the same address are not logged for this long.
+/// How long repeats of an error from the same address are suppressed after it is logged.
 const QUIET: Duration = Duration::from_secs(3600);
 /// Maximum number of errors to remember. Beyond this number, new errors are treated as repetitions.
 const REMEMBERED_MAX: usize = 256;

@@ -11,15 +11,15 @@ use zebu_node::{Swept, WatchTable};
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Number of watches removed each time the table is locked, which takes about 100 microseconds.
+/// Number of watches removed per lock of the table. One batch takes about 100 microseconds.
 const WATCHES_PER_LOCK: usize = 256;
 
 /// How long to wait until freed memory can be returned to the operating system. This is slightly longer than mimalloc
 /// keeps freed memory.
 const RETURN_DELAY: Duration = Duration::from_millis(1100);
 
-/// Removes the watches of closed connections in batches. Between two batches, the table stays unlocked for at least as
-/// long as this thread held the lock.
+/// Removes the watches of closed connections in batches. After each batch, leaves the table unlocked for at least as
+/// long as it was locked.
 pub(crate) fn sweep_watches(shared: &Shared) {
     let mut swept = Swept::new(WATCHES_PER_LOCK);
     let mut are_many = false;
@@ -43,8 +43,8 @@ pub(crate) fn sweep_watches(shared: &Shared) {
 
 /// Removes all watches, because their connections are about to be closed.
 pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
-    // Lock the tree too. Otherwise, clients that set many watches could lock the table again and again before this thread
-    // gets it.
+    // Lock the tree too. Otherwise, clients setting many watches could keep retaking the table lock and starve this
+    // thread.
     let replica = shared.replica.write();
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
@@ -61,8 +61,8 @@ pub(crate) fn free(shared: &Arc<Shared>, value: impl Send + 'static) {
     });
 }
 
-/// Calls [`return_memory`] after a delay, when the allocator is ready to return all memory that is free now. A stopping
-/// server does not wait for this.
+/// Calls [`return_memory`] after a delay long enough for the allocator to release everything freed so far. Shutdown
+/// does not wait for this.
 fn return_memory_later() {
     // If no thread can be started, another thread returns the memory at some later time.
     let _ = thread::Builder::new().name("zebu-memory".into()).spawn(|| {
@@ -74,10 +74,9 @@ fn return_memory_later() {
 /// Makes the allocator return memory to the operating system, if the memory has been free for long enough. The calling
 /// thread does this work.
 ///
-/// mimalloc does not do this when a thread frees blocks that another thread allocated. Instead, the next thread that
-/// frees a whole page of its own has to return the memory, which takes up to 70 ms for a gigabyte. Without this
-/// function, that would often be the node thread. The function therefore allocates and frees a block that is large
-/// enough to have a page of its own.
+/// mimalloc does not return memory when a thread frees blocks allocated by another thread. That work, up to 70 ms per
+/// gigabyte, falls to the next thread that frees a whole page of its own, which would often be the node thread. To do
+/// the work here instead, this function allocates and frees a block large enough to get its own page.
 fn return_memory() {
     drop(black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

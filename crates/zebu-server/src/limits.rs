@@ -1,4 +1,4 @@
-//! Limits the memory that all connections together may use.
+//! Limits the total memory used by all connections.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,31 +15,30 @@ const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// Hard limit on the total size of the requests in flight. When it is exceeded, the server stops reading from all
 /// connections.
 const IN_FLIGHT_BYTES_HARD_MAX: usize = 256 << 20;
-/// Memory that a request uses in addition to its frame until it is answered: its entry in the connection's queue, its
-/// transaction, and its record in the log. Frames can be as small as 8 bytes, so a limit on their size alone would not
-/// be enough.
+/// Memory overhead of a pending request on top of its frame: its connection queue entry, its transaction, and its log
+/// record. Frames can be as small as 8 bytes, so limiting frame bytes alone would not be enough.
 const REQUEST_BYTES: usize = 512;
 /// Maximum size of a connection's unsent replies. When it is exceeded, the server stops reading from the connection.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of a connection's unsent replies while the unsent replies of all connections together exceed
-/// [`UNSENT_BYTES_TOTAL_MAX`]. Replaces [`UNSENT_BYTES_MAX`].
+/// Lower limit that replaces [`UNSENT_BYTES_MAX`] while the server-wide total of unsent replies exceeds
+/// [`UNSENT_BYTES_TOTAL_MAX`].
 const UNSENT_BYTES_MAX_UNDER_PRESSURE: usize = 16 << 10;
 const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// Hard limit on the total size of unsent replies. While it is exceeded, replies larger than
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// A reply larger than this needs only this much room under [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Otherwise, a reply that is
+/// Most room that a single reply is required to find under [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply
 /// larger than the hard limit could never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
-/// Minimum number of bytes that a connection must transfer between two periodic checks. A connection that transfers
-/// less is considered stalled while all connections together exceed [`UNSENT_BYTES_TOTAL_MAX`].
+/// Minimum number of bytes that a connection must transfer between periodic checks. While the server-wide total exceeds
+/// [`UNSENT_BYTES_TOTAL_MAX`], slower connections are considered stalled.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// Maximum size of a connection's unsent events and of unsent replies that the server produced without waiting for the
-/// client. When it is exceeded, the connection is closed: a client that is this far behind recovers faster by
-/// reconnecting. Values shared with the tree do not count.
+/// Maximum backlog of output that is produced whether or not the client reads it: events and some replies. A connection
+/// that exceeds it is closed, because a client this far behind recovers faster by reconnecting. Values shared with the
+/// tree do not count.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
@@ -47,21 +46,20 @@ const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
 /// Maximum total size of the large frames that the server receives at the same time. Other large frames wait in the
 /// sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
-/// The server always receives this many bytes of a frame, even if the large frames of other connections have reached
-/// the limit.
+/// This much of a frame is always read, even if other connections have used up the memory for large frames.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
 /// Memory for large frames is reserved in multiples of this size.
 const ROOM_UNIT: usize = 1 << 10;
 
-/// If the total size of unhandled requests exceeds this, the server stops reading from clients whose requests have to
-/// wait.
+/// Once unhandled requests exceed this total size, the server stops reading from clients whose requests cannot be
+/// handled yet.
 const PARTIAL_BYTES_GATHERED_MAX: usize = PARTIAL_BYTES_TOTAL_MAX / 4;
 
 /// Counts the memory held by all connections, and decides whether they may hold more.
 pub(crate) struct Limits {
     requests_max: usize,
-    /// Maximum number of requests in flight on all connections together (`request_throttle_max_requests`). Once it is
-    /// reached, every connection has to wait, even if it has no request in flight.
+    /// Server-wide maximum number of requests in flight (`request_throttle_max_requests`). Once it is reached, every
+    /// connection has to wait, even those with no request in flight.
     throttle_max: Option<usize>,
     /// Maximum time before a throttled connection checks the limits again (`request_throttle_stall_time`).
     stall: Duration,
@@ -72,8 +70,8 @@ pub(crate) struct Limits {
     unsent_bytes: AtomicUsize,
     /// Unsent bytes that were shared with the tree when the replies were created.
     shared_bytes: AtomicUsize,
-    /// Memory of shared values that the tree has replaced since then, as last measured. Only unsent replies still use
-    /// this memory.
+    /// Memory held by values that the tree has since replaced, as last measured. Only unsent replies keep these values
+    /// alive.
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
@@ -196,7 +194,7 @@ impl Limits {
         self.shared_bytes.load(Ordering::Relaxed) > UNSENT_BYTES_TOTAL_MAX / 2
     }
 
-    /// Records how much memory unsent replies use for values that the tree has replaced.
+    /// Records how much memory is held by values that the tree has replaced but unsent replies still reference.
     pub(crate) fn set_replaced(&self, bytes: usize) {
         self.replaced_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -240,8 +238,7 @@ impl Limits {
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
     }
 
-    /// Returns whether requests that cannot be handled yet use so much memory that the server must read no more of them
-    /// than necessary.
+    /// Returns whether deferred requests use so much memory that the server must read as few more as possible.
     pub(crate) fn is_crowded(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }
@@ -251,16 +248,16 @@ impl Limits {
         self.partial_bytes.load(Ordering::Relaxed) <= PARTIAL_BYTES_GATHERED_MAX
     }
 
-    /// Changes the recorded length of a connection's unhandled requests from `before` to `after` bytes.
+    /// Updates the recorded size of a connection's unhandled requests from `before` to `after` bytes.
     pub(crate) fn partial(&self, before: usize, after: usize) {
         adjust(&self.partial_bytes, before, after);
     }
 }
 
-/// The memory for large frames that are being received. A frame reserves its whole length before the server receives
-/// more than [`PARTIAL_BYTES_MIN`] of it. Every frame with a reservation can therefore arrive completely.
+/// Memory budget for incoming large frames. A frame's full length is reserved before more than [`PARTIAL_BYTES_MIN`] of
+/// it is read, so a frame with a reservation can always be received in full.
 pub(crate) struct FrameRoom {
-    /// Each permit represents [`ROOM_UNIT`] bytes. Frames receive permits in the order in which they requested them.
+    /// Each permit represents [`ROOM_UNIT`] bytes. Permits are granted first come, first served.
     free: Arc<Semaphore>,
     units: u32,
     /// Total memory that frames are waiting for, in bytes.
@@ -287,8 +284,7 @@ impl FrameRoom {
         }
     }
 
-    /// Returns the number of permits that a frame needs. A frame that is larger than all memory for large frames gets
-    /// all permits.
+    /// Returns how many permits a frame needs. A frame larger than the whole budget takes all permits.
     fn units_of(&self, frame_bytes: usize) -> u32 {
         u32::try_from(frame_bytes.div_ceil(ROOM_UNIT)).map_or(self.units, |units| units.min(self.units))
     }

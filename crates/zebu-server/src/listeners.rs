@@ -1,4 +1,4 @@
-//! Opens listening sockets, and normalizes the addresses of their callers.
+//! Opens listening sockets, and normalizes peer addresses.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
@@ -30,8 +30,8 @@ pub(crate) fn bind(listen: Listen, backlog: Option<u32>) -> Result<TcpListener, 
 }
 
 fn bind_to(address: SocketAddr, backlog: Option<u32>) -> Result<TcpListener, StartError> {
-    /// Length of the queue of connections that have not been accepted yet. Java's default is 50. A longer queue avoids
-    /// refused connections when many clients reconnect at the same time.
+    /// Length of the accept queue. Java's default is 50. A longer queue avoids refused connections when many clients
+    /// reconnect at the same time.
     const BACKLOG: i32 = 1024;
     let listen = || {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;

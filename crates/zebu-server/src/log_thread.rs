@@ -62,7 +62,7 @@ impl Log {
         }
     }
 
-    /// Starts a new log file with the next transaction. No batch may be in progress.
+    /// Makes the next transaction start a new log file. No batch may be in progress.
     pub(crate) fn roll(&self) -> bool {
         let rolled = self.writer.lock().as_mut().map_or(Ok(()), LogWriter::roll);
         match rolled {
@@ -74,8 +74,8 @@ impl Log {
         }
     }
 
-    /// Closes the current log file, and continues with `writer`. No batch may be in progress, and none may be written
-    /// while there is no writer.
+    /// Closes the current log file and switches to `writer`. No batch may be in progress. If `writer` is `None`, no
+    /// batch may be written until a new writer is set.
     pub(crate) fn replace(&self, writer: Option<LogWriter>) {
         *self.writer.lock() = writer;
     }

@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Number of the tree's node slots that are examined each time the applied state is locked. This takes a few hundred
-/// microseconds. Another client of the same thread waits for one portion per connection that reads a list.
+/// Number of node slots scanned per lock of the applied state. One scan takes a few hundred microseconds. Other clients
+/// on the same thread wait for one such scan per connection that is reading a list.
 const PORTION: usize = 64_000;
 /// How long a list of children is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
 
-/// Lists of children that are being read or were read recently, by the path of the parent.
+/// Child lists that are being read or were read recently, keyed by parent path.
 #[derive(Default)]
 pub(crate) struct LongLists(Mutex<BTreeMap<String, Arc<LongList>>>);
 

@@ -28,12 +28,12 @@ const PAUSE_MS: u64 = 1000;
 const PAUSE_MS_MIN: u64 = 10;
 /// How long a stopping leader waits for accepted transactions to be committed, in milliseconds.
 const HANDOVER_MS_MAX: u64 = 1000;
-/// Minimum interval between log messages about a difference from the leader's tree. Once the trees differ, the
-/// difference is detected again after every transaction.
+/// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, every
+/// transaction detects the mismatch again.
 const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
 
-/// Drives the node. On a standalone server, this is done by [`Alone`]. In an ensemble, it is done by a driver that also
-/// handles the communication with the other servers.
+/// Drives the node. A standalone server uses [`Alone`]. An ensemble member uses a driver that also communicates with
+/// the other servers.
 pub(crate) trait Driver {
     /// Returns the node.
     fn node(&self) -> &ServerNode;
@@ -50,7 +50,7 @@ pub(crate) trait Driver {
     /// Handles one event of a batch. `now` is the time at which the batch began.
     fn handle(&mut self, event: NodeEvent, now: Now) -> Result<(), Stopped>;
 
-    /// Carries out a step in replacing the tree with the tree from a snapshot. See [`zebu_node::Node::restore`].
+    /// Performs one step of restoring the tree from a snapshot. See [`zebu_node::Node::restore`].
     fn restore(&mut self, step: RestoreStep, now: Now) -> Option<Zxid>;
 
     /// Called after all events of a batch.
@@ -173,8 +173,8 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     Ok(())
 }
 
-/// Warns if this thread was idle but woke up late, because the process was paused. After such a pause, other servers
-/// seem silent and disks seem slow. The warning is logged before any messages about these effects.
+/// Warns if this thread woke up late from idle because the process was paused. Such a pause makes other servers seem
+/// silent and disks seem slow, so the warning is logged before any messages about those symptoms.
 fn warn_after_pause(late_ms: u64) {
     if late_ms >= PAUSE_MS {
         tracing::warn!(
@@ -184,8 +184,7 @@ fn warn_after_pause(late_ms: u64) {
     }
 }
 
-/// Logs if the tree of a starting server contains TTL nodes that look like ephemeral nodes, or nodes whose ACL is
-/// missing.
+/// Warns at startup about TTL nodes that look like ephemeral nodes, and about nodes with a missing ACL.
 fn warn_of_odd_nodes(tree: &Tree) {
     let hidden = tree.hidden_ttl_nodes();
     if hidden > 0 {
@@ -207,7 +206,7 @@ fn warn_of_odd_nodes(tree: &Tree) {
 pub(crate) struct Alone {
     node: ServerNode,
     host: ServerHost,
-    /// When sessions must be checked for expiry next.
+    /// Time of the next check for expired sessions.
     next_expiry: Millis,
     punctuality: Punctuality,
 }
@@ -372,8 +371,8 @@ impl ServerHost {
         }
         let bytes = tree_bytes();
         if !self.shared.disk_room.fits(bytes) {
-            // Writing a snapshot that does not fit on the disk would stop the server. Without the snapshot, the log
-            // only becomes longer.
+            // Skip a snapshot that does not fit on the disk: writing it would stop the server, whereas skipping it only
+            // makes the log longer.
             tracing::warn!(bytes, "a snapshot is due, but the disk has no room for it");
             return self.snapshots.leave_out([count, log_bytes], request);
         }
@@ -388,7 +387,7 @@ impl ServerHost {
         }
     }
 
-    /// Counts and logs differences between this server's tree and the leader's tree after the same transaction.
+    /// Counts and logs cases where this server's tree differs from the leader's at the same transaction.
     fn report_divergences(&mut self, progress: &Progress) {
         let (divergences, last) = progress.divergences;
         let counted = &self.shared.leader_stats.divergences;
@@ -478,8 +477,8 @@ impl Host for ServerHost {
     }
 
     fn forget_watches(&mut self, conn: ConnId) {
-        // This locks the tree too. Otherwise, clients that set many watches could lock the table of watches again and again
-        // before this thread gets it.
+        // This locks the tree too. Otherwise, clients setting many watches could keep retaking the watch table lock and
+        // starve this thread.
         self.change(|_, watches, _| watches.remove_connection(conn));
     }
 

@@ -18,8 +18,8 @@ use crate::stats::ConnStats;
 
 /// Replies and events for one client, in order.
 ///
-/// Threads append replies while they hold the lock on the applied state, so the order of the replies matches the order
-/// of the states that they show. Any thread may write the output, because writing needs only the socket.
+/// Threads append replies while holding the lock on the applied state, so replies are queued in the same order as the
+/// states they reflect. Any thread may write the output, because writing needs only the socket.
 pub(crate) struct Outbox {
     /// The write half of the socket. `None` after [`Outbox::release`].
     socket: RwLock<Option<OwnedWriteHalf>>,
@@ -39,7 +39,7 @@ pub(crate) struct Outbox {
 pub(crate) struct Queue {
     pub(crate) rope: Rope,
     pub(crate) stats: ConnStats,
-    /// Whether this connection is in the node thread's list of connections that have output.
+    /// Whether this connection is on the node thread's list of connections with pending output.
     pub(crate) is_noted: bool,
     /// Whether the connection is closed, so that nothing more will be written.
     pub(crate) is_over: bool,
@@ -68,7 +68,7 @@ trait Sink {
     /// is closed.
     fn send(&mut self, bytes: &[u8]) -> io::Result<usize>;
 
-    /// Writes the bytes that the sink has accepted but the socket has not.
+    /// Writes any bytes still buffered in the sink to the socket.
     ///
     /// # Errors
     /// The same as for [`Sink::send`].
@@ -123,15 +123,14 @@ impl Sink for Encrypted<'_> {
 pub(crate) enum Flushed {
     /// All output has been written, or another thread is writing it.
     Done,
-    /// The socket accepts no more at the moment, or it has accepted so much that other connections should be served
-    /// first.
+    /// The socket is full for now, or enough has been written that other connections should get a turn.
     Blocked,
     /// The client has disconnected. The caller must close the connection.
     Broken,
 }
 
-/// Maximum number of bytes written to one socket before other connections are served. Otherwise, a client that reads a
-/// long list of children as fast as it is written would occupy the thread until it has the whole list.
+/// Maximum number of bytes written to one socket before other connections get a turn. Otherwise, a fast client reading
+/// a long child list would monopolize the thread until the list is complete.
 const WRITTEN_AT_ONCE_MAX: usize = 1 << 20;
 
 /// Maximum size of a buffer that is kept for reuse.
@@ -194,10 +193,9 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Appends output that is produced even if the client does not read it: events, and replies to batches of requests.
-    /// Returns how many bytes of such output are waiting. Data shared with the tree does not count. A large reply that
-    /// the client is still reading does not count either, because an event that arrives meanwhile must not close the
-    /// connection.
+    /// Appends output that is produced whether or not the client is reading: events, and replies to batched requests.
+    /// Returns how many bytes of such output are waiting, excluding data shared with the tree. A large reply that the
+    /// client is still reading is also excluded, so that an event arriving meanwhile does not close the connection.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -213,8 +211,8 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
-    /// Keeps the reply that was appended after `mark` if there is enough memory for its `bytes`, and otherwise removes
-    /// it. Returns whether the reply is kept.
+    /// Keeps the reply appended after `mark` if there is memory for its `bytes`; otherwise removes it. Returns whether
+    /// the reply was kept.
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
         if fits {
@@ -245,16 +243,15 @@ impl Outbox {
         self.queue.lock().counted
     }
 
-    /// Calls `visit` for each unsent value that is shared with the tree. Returns whether the caller must wake the
-    /// connection's task. This is necessary because a thread that tries to write during this call assumes that the
-    /// caller is already writing the output.
+    /// Calls `visit` for each unsent value shared with the tree. Returns whether the caller must wake the connection's
+    /// task. A wake-up may be needed because a thread that tries to write during this call backs off, assuming that the
+    /// caller is doing the writing.
     #[must_use]
     pub(crate) fn each_shared(&self, mut visit: impl FnMut(&Value)) -> bool {
         if self.len() == 0 {
             return false;
         }
-        // If another thread is writing at this moment, leave out the value that it is writing, because the client is
-        // reading its replies.
+        // If another thread is writing, skip the value being written: the client is evidently reading its replies.
         if let Some(writer) = self.writer.try_lock()
             && let Some(Chunk::Shared(value)) = &writer.current
         {
@@ -283,8 +280,8 @@ impl Outbox {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// Writes output from the node thread. The connection's own task writes the bytes that the socket does not accept
-    /// immediately. It also writes all output of TLS connections, because the node thread has no time for encryption.
+    /// Writes output from the node thread. Whatever the socket does not accept immediately is left to the connection's
+    /// task. So is all TLS output, because encryption is too slow for the node thread.
     pub(crate) fn flush_from_node(&self, limits: &Limits) -> Flushed {
         match self.records {
             None => self.flush(limits),
@@ -403,9 +400,9 @@ impl Outbox {
         let _ = socket2::SockRef::from(socket.as_ref()).shutdown(std::net::Shutdown::Write);
     }
 
-    /// Gives up the write half of the socket, which closes it. The watches of a connection keep its outbox in memory
-    /// until they are removed, which may take seconds. The client must see the end of the connection before that, and
-    /// the socket must not count toward the limit of open files any longer.
+    /// Drops the socket's write half, which closes the socket. The outbox itself lives until the connection's watches
+    /// are removed, which may take seconds. Closing early lets the client see the disconnect promptly and frees the
+    /// file descriptor.
     pub(crate) fn release(&self) {
         let socket = self.socket.write().take();
         drop(socket);

@@ -20,9 +20,9 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections to which the node thread writes in one turn. This takes a few milliseconds. In the
-/// same turn, the thread accepts requests from no more clients than this. A backlog of output therefore always shrinks,
-/// for example after a change to a node that 100,000 clients watch.
+/// Maximum number of connections that the node thread writes to in one turn, which takes a few milliseconds. The thread
+/// accepts requests from at most this many clients per turn, so an output backlog always shrinks. Such a backlog
+/// arises, for example, when a node watched by 100,000 clients changes.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Carries out the node thread's decisions about connections: appends output to their outboxes, and remembers which
@@ -31,8 +31,8 @@ pub(crate) struct Replies {
     shared: Arc<Shared>,
     /// Connections that have output to write.
     noted: VecDeque<ConnHandle>,
-    /// Addresses of clients whose connections were closed because they did not read their replies. They are logged
-    /// later, when no client is waiting for this thread.
+    /// Addresses of clients disconnected for not reading their replies. Logging them is deferred until no client is
+    /// waiting for this thread.
     hopeless: Vec<SocketAddr>,
     /// Monotonic time at which the current batch of replies is produced.
     pub(crate) now: Millis,
@@ -42,8 +42,8 @@ pub(crate) struct Replies {
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// The most recently answered requests, which all came from one connection. [`Replies::finish_run`] has not updated
-    /// this connection yet.
+    /// The latest run of answered requests, all from one connection. [`Replies::finish_run`] has not yet updated that
+    /// connection.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush. `sent_bytes` is the length of the last packet.
     sent: u64,
@@ -62,8 +62,8 @@ pub(crate) struct Replies {
     pub(crate) slow: SlowRequests,
 }
 
-/// Consecutive requests of one connection that have been answered. The state that the connection shares with other
-/// threads is updated once for all of them, because each update takes measurable time.
+/// Consecutive answered requests from one connection. The connection's shared state is updated once per run, because
+/// each update has a measurable cost.
 struct AnsweredRun {
     conn: ConnHandle,
     count: usize,
@@ -194,8 +194,8 @@ impl Replies {
         }
     }
 
-    /// Records what the statistics and the log of slow requests need to know about an event, before the node handles the
-    /// event.
+    /// Records the details of an event needed for the statistics and the slow-request log. Called before the node
+    /// handles the event.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
             // Read the zxid here, because creating a local session does not apply a transaction.
@@ -213,8 +213,8 @@ impl Replies {
         }
     }
 
-    /// Stops tracking the requests in flight for the audit log and the log of slow requests, because the server's role
-    /// has changed.
+    /// Stops tracking in-flight requests for the audit log and the slow-request log, because the server's role has
+    /// changed.
     pub(crate) fn forget(&mut self) {
         self.slow.forget();
         if let Some(audit) = &mut self.audit {
@@ -288,7 +288,7 @@ impl Replies {
         }
     }
 
-    /// If no reply was reported for the last packet, counts the packet as a watch event.
+    /// Counts the last packet as a watch event, unless it was reported as a reply.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);

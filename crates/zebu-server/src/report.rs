@@ -1,9 +1,8 @@
 //! Responds to `kill -3` with a report for the operator of a server that seems to be stuck.
 //!
-//! The report is written to the log. This module logs nothing else, so a log filter on the module's name can always let
-//! the report through. The thread that writes the report may be the only one still running. It therefore uses no other
-//! thread and no disk, and waits only briefly for each lock. If a lock stays locked, the report shows `held` instead of
-//! the value.
+//! The report goes to the log. This module logs nothing else, so a log filter can safely enable it by name. The
+//! reporting thread may be the only one still running, so it depends on no other thread or disk, and waits only briefly
+//! for each lock. If a lock cannot be acquired, the report shows `held` instead of the value.
 
 use std::fmt::Display;
 use std::sync::atomic::Ordering;

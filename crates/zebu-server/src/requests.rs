@@ -23,9 +23,8 @@ mod throttled;
 /// Maximum number of requests answered each time the applied state is locked, so that writers do not wait long.
 const READS_PER_LOCK: usize = 256;
 
-/// Maximum length of a list of children or an ACL that the node thread copies into a reply, because all clients have to
-/// wait while it does so. If a list is longer, the connection's own thread answers the request, after all earlier
-/// replies.
+/// Maximum size of a child list or ACL that the node thread will copy into a reply, since all clients wait during the
+/// copy. Requests for longer lists are answered by the connection's own thread, after all earlier replies.
 const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 
 /// Maximum total length of the child lists and ACLs that the node thread copies for one connection's pending requests.
@@ -33,11 +32,11 @@ const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 /// Without this limit, it might have to close the connection because of too many unsent bytes.
 const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 
-/// Number of bytes copied into replies after which the applied state is unlocked, so that writers do not wait long.
+/// The applied state is unlocked after this many bytes have been copied into replies, so that writers do not wait long.
 const BYTES_PER_LOCK: usize = 256 << 10;
 
-/// Maximum length of a request to re-register watches, if the node thread handles it. The connection's own thread
-/// handles longer requests.
+/// Maximum size of a watch re-registration request handled on the node thread. Longer ones are handled on the
+/// connection's own thread.
 const NODE_WATCHES_BYTES_MAX: usize = 32 << 10;
 
 /// The next step of a connection's task.
@@ -56,11 +55,11 @@ pub(crate) enum Flow {
 /// Number of bytes handled so far, and the next step.
 pub(crate) type Handled = (usize, Flow);
 
-/// State of a connection's requests that is kept between two reads from the socket.
+/// Per-connection request state, kept between socket reads.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Whether the connection has no request in flight, and therefore has to wait until other connections use less of
-    /// the shared limits.
+    /// Whether the connection is waiting for other connections to free up shared capacity, having no request of its own
+    /// in flight.
     waits_for_others: bool,
     /// Length of the next reply, if the reply has to wait for free memory.
     waits_for_room: Option<usize>,
@@ -74,7 +73,7 @@ pub(crate) struct Requests {
     exchange: Option<Box<ServerExchange>>,
 }
 
-/// Handles the requests that one read from the socket has returned.
+/// Handles the requests from a single socket read.
 struct Turn<'a> {
     state: &'a mut Requests,
     shared: &'a Shared,
@@ -88,7 +87,7 @@ struct Turn<'a> {
     submitted: Vec<u8>,
     submitted_count: usize,
     received: u64,
-    /// Whether the remaining requests have to wait because all clients together have too many requests in flight.
+    /// Whether the remaining requests must wait because too many requests are in flight server-wide.
     is_throttled: bool,
 }
 
@@ -100,7 +99,7 @@ struct Held<'a> {
 }
 
 impl Requests {
-    /// Returns whether the connection is waiting because all connections together exceed a hard limit.
+    /// Returns whether the connection is waiting because a server-wide hard limit is exceeded.
     pub(crate) const fn waits_for_others(&self) -> bool {
         self.waits_for_others
     }
@@ -175,8 +174,8 @@ impl Requests {
 }
 
 impl Turn<'_> {
-    /// Returns the next step if the connection must pause, because it has enough requests in flight or its client does
-    /// not read the replies.
+    /// Returns the next step if the connection must pause: either it has too many requests in flight, or its client is
+    /// not reading replies.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
         let limits = &self.shared.limits;
         let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted_count;
@@ -191,8 +190,7 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Continue to read until a complete request has arrived, because a request's waiting time is measured from
-            // its complete arrival.
+            // Keep reading until a request is complete, because its wait time is measured from that point.
             return None;
         }
         self.submit();
@@ -200,8 +198,8 @@ impl Turn<'_> {
         if is_idle && limits.may_submit(0) {
             return None;
         }
-        // No request is in flight, so no reply will wake this connection. It must wait until other connections use less
-        // of the shared limits. The caller checks these limits again just before the wait.
+        // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
+        // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
         // Mark the connection as paused for the statistics, because `pause_if_in_flight` has cleared the mark if no
         // request is in flight.
@@ -242,7 +240,7 @@ impl Turn<'_> {
         if frame.op == OpCode::Sasl.code() {
             return self.take_token(&frame);
         }
-        // Every request shows that the client is alive, except requests that concern only the connection.
+        // Any request proves that the client is alive, except connection-level requests.
         if !self.is_touched {
             self.is_touched = true;
             if !self.handle.touch(self.now) {
@@ -282,8 +280,8 @@ impl Turn<'_> {
         })
     }
 
-    /// Returns how many bytes of lists the node thread has to copy to answer a request, or `None` if the request is too
-    /// costly for the node thread. The connection's thread then answers it, after all earlier requests.
+    /// Returns how many bytes of list data the node thread would copy to answer a request. Returns `None` if the
+    /// request is too costly for the node thread; the connection's thread then answers it after all earlier requests.
     fn node_cost(&self, frame: &RequestFrame<'_>) -> Option<u32> {
         if is_costly(frame.op) || sets_watches(frame.op) && frame.body.len() > NODE_WATCHES_BYTES_MAX {
             return None;
@@ -313,7 +311,7 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // Close the connection: either there is no leader, or there is a new leader and this older connection has lost
+        // Close the connection: either there is no leader, or the connection predates the current leader and has lost
         // its watches.
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
@@ -486,8 +484,8 @@ impl Turn<'_> {
         (used, flow)
     }
 
-    /// Rejects a request of this size if there is not enough memory for it, even before all of it has arrived. Returns
-    /// whether the request is admitted. Small requests always are.
+    /// Returns whether a request of this size is admitted. A large request is rejected if there is not enough memory
+    /// for it, even before it has fully arrived. Small requests are always admitted.
     fn admit_size(&self, bytes: usize) -> bool {
         let fits = self.shared.limits.large.fits(bytes);
         if !fits {
@@ -542,7 +540,7 @@ impl Turn<'_> {
     }
 }
 
-/// Returns the length that an incomplete request announces, or 0 if the length has not arrived yet.
+/// Returns the length prefix of an incomplete request, or 0 if the prefix has not arrived yet.
 fn announced_bytes(bytes: &[u8]) -> usize {
     bytes.first_chunk().map_or(0, |len| u32::from_be_bytes(*len)) as usize
 }

@@ -85,9 +85,10 @@ impl Server {
                 "the file system has no locks: make sure that no other server uses this data directory"
             );
         }
-        // Open the client ports before reading the data. This fails if another server is still running here with the
-        // same configuration. A Java server does not lock its data directory. Without this check, recovery would remove
-        // the record that the other server is currently writing, because this record looks incomplete.
+        // Open the client ports before reading the data, so that startup fails if another server is still running here
+        // with the same configuration. A directory lock is not enough, because a Java server does not take one. Without
+        // this check, recovery would mistake the record that the other server is writing for an incomplete one, and
+        // remove it.
         let ports = ClientPorts::open(&config, tls)?;
         let addresses = ports.addresses()?;
         let recent_count = match config.is_distributed() {
@@ -194,8 +195,8 @@ impl Server {
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let [address, secure] = addresses.map(|address| address.map(tracing::field::display));
         if is_distributed {
-            // Do not log that this member of an ensemble serves clients: it may still be looking for a leader. The node
-            // thread logs when it serves clients.
+            // Do not log "serving" for an ensemble member, which may still be looking for a leader. The node thread
+            // logs that once it is true.
             tracing::info!(address, secure, elapsed_ms, "the client port is open");
         } else {
             tracing::info!(address, secure, elapsed_ms, role = %ServerRole::Standalone, "serving clients");
@@ -203,8 +204,8 @@ impl Server {
         Ok(server)
     }
 
-    /// Address for clients to connect to: that of the plain port if it is open, otherwise that of the secure port. If
-    /// the server listens on all addresses, this is the loopback address.
+    /// Address for clients to connect to: the plain port if it is open, otherwise the secure port. If the server
+    /// listens on all addresses, this is the loopback address.
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {
         let [plain, secure] = self.addresses();
@@ -298,7 +299,7 @@ impl Drop for Server {
 /// Changes nothing, opens no port, and connects to no other machine.
 ///
 /// # Errors
-/// The error that [`Server::start`] would return because one of these files cannot be used.
+/// The error that [`Server::start`] would return if one of these files cannot be used.
 pub fn check_files(config: &Config) -> Result<(), StartError> {
     client_port::tls(config)?;
     sasl::login_of_clients(config)?;
@@ -309,7 +310,7 @@ pub fn check_files(config: &Config) -> Result<(), StartError> {
     }
 }
 
-/// If a port is open on all addresses, returns its loopback address, to which local clients can connect.
+/// Replaces a wildcard address with the loopback address, so that local clients can connect to it.
 fn reachable(address: SocketAddr) -> SocketAddr {
     match address.ip().is_unspecified() {
         true => SocketAddr::from((Ipv4Addr::LOCALHOST, address.port())),

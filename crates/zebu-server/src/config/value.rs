@@ -13,8 +13,8 @@ pub(super) enum Set {
     /// `true` or `false`, in any letter case, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// An option with two possible values, `word` and `otherwise`. `otherwise` is the default, and is also used for all
-    /// other values.
+    /// An option with two possible values, `word` and `otherwise`. Any value except `word` selects `otherwise`, the
+    /// default.
     Word {
         word: &'static str,
         otherwise: &'static str,
@@ -22,7 +22,7 @@ pub(super) enum Set {
     },
     /// A port number, 0 to 65535.
     Port(fn(&mut Draft, u16)),
-    /// A number in a range. Numbers outside of this range are invalid.
+    /// A number that must lie within a range.
     Count {
         range: [u32; 2],
         unit: &'static str,
@@ -34,7 +34,7 @@ pub(super) enum Set {
         why: &'static str,
         set: fn(&mut Draft, u32),
     },
-    /// A positive number. For 0 and negative numbers, the default is used, with a notice.
+    /// A positive number. Zero or a negative number falls back to the default, with a notice.
     OrDefault { default: u32, set: fn(&mut Draft, u32) },
     /// A limit. 0 and negative numbers mean no limit.
     Limit {
@@ -53,20 +53,19 @@ pub(super) enum Set {
         unit: &'static str,
         set: fn(&mut Draft, u64),
     },
-    /// A number that is 0 or more. A negative number, usually −1, means that no value is set.
+    /// A non-negative number. A negative value, usually −1, means "not set".
     OrNone {
         unit: &'static str,
         set: fn(&mut Draft, Option<u32>),
     },
     /// A fraction from 0 to 1.
     Ratio(fn(&mut Draft, f64)),
-    /// A string that `set` checks. If `set` rejects the string, the server does not start, even if the string comes
-    /// from a system property.
+    /// A string validated by `set`. An invalid string prevents startup, even if it comes from a system property.
     Text {
         allowed: &'static str,
         set: fn(&mut Draft, &str) -> Option<()>,
     },
-    /// A string that `set` checks. If `set` rejects the string, the default is used, with a notice.
+    /// A string validated by `set`. An invalid string falls back to the default, with a notice.
     TextOrDefault {
         allowed: &'static str,
         set: fn(&mut Draft, &str) -> Option<()>,

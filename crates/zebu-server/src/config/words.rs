@@ -11,8 +11,8 @@ const WORDS: [&str; 18] = [
 /// Four-letter commands that change nothing and, except for `stat`, have a short reply. The reply to `stat` contains a
 /// line for each connection.
 ///
-/// The other commands are not included: `crst srst stmk` change something, the replies to `cons dump wchc wchp` reveal
-/// the activity of clients and grow with the number of sessions and watches, and `gtmk` is of no use to monitoring.
+/// The other commands are left out. `crst srst stmk` modify state. `cons dump wchc wchp` reveal client activity, and
+/// their replies grow with the number of sessions and watches. `gtmk` is of no use for monitoring.
 const HARMLESS: [&str; 10] = [
     "conf", "dirs", "envi", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchs",
 ];
@@ -68,7 +68,7 @@ impl FourLetterWords {
         (Self(words), strangers)
     }
 
-    /// Allows the command `isro`, with which clients find out whether a server is read-only.
+    /// Allows the `isro` command, which clients use to check whether a server is read-only.
     pub(super) fn allow_isro(&mut self) {
         self.0.insert("isro");
     }

@@ -1,4 +1,4 @@
-//! The sender of a request to the console, and what this sender may do.
+//! Identifies the sender of a console request and decides what the sender may do.
 
 use std::net::SocketAddr;
 
@@ -13,11 +13,11 @@ use super::{Answer, Console, Refusal};
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Header fields that show that a request came through a proxy. If the server ignored them, anybody who can reach a
-/// proxy on this machine would be treated like a user of this machine.
+/// Headers that mark a request as proxied. Without checking them, anyone who can reach a proxy on this machine would be
+/// treated as a local user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/// The sender of a request, with the identities that a client with the same address and password would have.
+/// The sender of a request. It gets the same identities as a ZooKeeper client with the same address and password.
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,
@@ -25,8 +25,8 @@ pub(super) struct Caller {
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,
-    /// Whether the server would refuse the caller as a client, because the caller cannot reach any client port, or has
-    /// not authenticated in the way that the server requires.
+    /// Whether the caller would be refused as a regular client, because it cannot reach any client port or lacks the
+    /// required authentication.
     is_locked_out: bool,
 }
 
@@ -89,10 +89,10 @@ impl Caller {
 
     /// Returns whether the caller may change a node through the console. The ACL of the node is checked separately.
     ///
-    /// ZooKeeper accepts every user name and password, so a login proves nothing unless an ACL names the user. If other
-    /// machines can reach the port of the console but not the client port, anybody there could log in under an invented
-    /// name and change nodes that are open to all. Callers from other machines therefore need a permission that the ACL
-    /// gives to their user by name, or the superuser's password.
+    /// ZooKeeper accepts any user name and password, so a login proves nothing unless an ACL names the user. Remote
+    /// callers therefore need either the superuser's password or an ACL entry that names them. Otherwise, a remote user
+    /// who can reach the console but not the client port could log in under a made-up name and change world-writable
+    /// nodes.
     pub(super) fn is_trusted_with(&self, node: &NodeView<'_>, wanted: Perms) -> bool {
         let names_user = || {
             let mut entries = node.acl().entries().unwrap_or_default().iter();
@@ -103,7 +103,7 @@ impl Caller {
         self.is_here || self.is_super() || names_user()
     }
 
-    /// Answers `user` with the name of the logged-in user, and whether this user is the superuser.
+    /// Handles the `user` request: returns the name of the logged-in user and whether that user is the superuser.
     pub(super) fn describe(&self) -> Answer {
         let Some(login) = &self.login else {
             return Err(Refusal::new(

@@ -46,7 +46,7 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Cal
             .call(OpCode::Auth, |out| encode_auth(access::DIGEST, auth, out))
             .await?;
         let result = client.call(change.op(), |out| change.encode(&path, &data, out)).await;
-        // Ignore errors when closing the session: the change is complete, and a session that is not closed expires.
+        // Ignore errors when closing the session: the change is complete, and the session will expire anyway.
         let _ = client.call(OpCode::CloseSession, |_| {}).await;
         result
     };

@@ -17,16 +17,16 @@ use crate::shared::Shared;
 
 /// Maximum number of connections in one answer.
 const CLIENTS_MAX: usize = 2000;
-/// Number of watches that are examined each time the watch table is locked, which takes about 100 µs.
+/// Number of watches examined per lock of the watch table. One batch takes about 100 µs.
 const WATCHES_PER_LOCK: usize = 2048;
 /// Maximum number of paths whose watches are counted. To limit memory use, watches on further paths are not counted.
 const PATHS_MAX: usize = 200_000;
-/// Number of paths to find, and number of paths to show. More are found than shown, because some may be hidden from the
+/// How many paths to collect, and how many to show. Extra paths are collected because some may be hidden from the
 /// caller.
 const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 20;
 
-/// Answers `clients` with the oldest connections. The parameter `count` limits their number.
+/// Handles the `clients` request: lists the oldest connections, up to `count` of them.
 pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &Request) -> Answer {
     let count = nodes::number(request, "count", 100)?.min(CLIENTS_MAX);
     aside(shared, console, move |shared| {
@@ -63,8 +63,8 @@ pub(super) struct Watched {
     clients: usize,
 }
 
-/// Answers `watches` with the number of watches, and the paths with the most watches. Omits paths that the caller could
-/// not discover by listing the children of nodes.
+/// Handles the `watches` request: returns the watch count and the most watched paths. Omits paths that the caller could
+/// not discover by listing children.
 pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
     let totals = shared.watches.0.lock().totals();
     let select: fn(&Console) -> &Kept<Vec<Watched>> = |console| &console.watched;

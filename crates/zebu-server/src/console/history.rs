@@ -1,4 +1,4 @@
-//! Counters from the last few minutes, so that the charts of the page also show the time before the page was opened.
+//! Keeps the last few minutes of counters, so that the charts have data from before the page was opened.
 
 use std::collections::VecDeque;
 
@@ -8,14 +8,13 @@ use zebu_proto::Millis;
 
 use crate::shared::Shared;
 
-/// Minimum time between two recorded points, in milliseconds.
+/// Minimum time between recorded points, in milliseconds.
 const INTERVAL_MS: u64 = 1000;
 /// Number of points: five minutes.
 const POINTS_MAX: usize = 300;
 
-/// A point in the charts: the time in milliseconds on the monotonic clock, then the number of reads and their total
-/// latency in milliseconds, then the same for writes. The counters start at zero when the server starts or when they
-/// are reset.
+/// A chart data point: monotonic time, read count, total read latency, write count and total write latency. Times are
+/// in milliseconds. The counters run from server start or the last reset.
 type Point = [u64; 5];
 
 /// The latest points, oldest first.

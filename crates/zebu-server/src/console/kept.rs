@@ -10,12 +10,11 @@ use crate::shared::Shared;
 
 /// How long a result is used, in milliseconds.
 const KEPT_MS: u64 = 5000;
-/// Minimum time for which a result is used, as a multiple of the time that it took to compute. With a factor of 20, the
-/// computation uses at most five percent of a processor core.
+/// How long a result is cached at least, as a multiple of its computation time. A factor of 20 limits the computation
+/// to five percent of a CPU core.
 const PAUSES: u64 = 20;
 
-/// Maximum time for which an outdated result is still shown, in milliseconds. After a longer time, the page waits for a
-/// new result.
+/// How long a stale result may still be shown, in milliseconds. After that, the page waits for a fresh one.
 const SHOWN_MS: u64 = 30_000;
 
 /// The latest result of a slow computation. The computation starts only when somebody requests the result, and runs on
@@ -39,8 +38,8 @@ impl<T> Default for Kept<T> {
     }
 }
 
-/// Returns the latest result, if there is one. If it is outdated or missing, runs `work` in the background to compute a
-/// new one. `work` returns `None` if it could not be completed.
+/// Returns the latest result, if any. If the result is stale or missing, runs `work` in the background to refresh it.
+/// `work` returns `None` if it cannot finish.
 pub(super) fn latest<T: Send + Sync + 'static>(
     shared: &Arc<Shared>,
     console: &Arc<Console>,

@@ -10,14 +10,14 @@ use super::kept::{self, Kept};
 use super::{Answer, Console, nodes};
 use crate::shared::Shared;
 
-/// Number of subtrees to find. More are found than shown, because some may be hidden from the caller.
+/// How many subtrees to collect. This is more than are shown, because some may be hidden from the caller.
 const FOUND_MAX: usize = 100;
 /// Number of subtrees to show.
 const SHOWN_MAX: usize = 15;
-/// A subtree is not shown if the largest subtree contains more than this many times as much data.
+/// Subtrees smaller than the largest one by more than this factor are not shown.
 const RATIO_MAX: u64 = 100;
-/// Number of groups of node slots that are examined each time the tree is locked. Each group has a thousand slots. The
-/// tree is locked for up to a millisecond.
+/// Number of slot groups scanned per lock of the tree. A group has a thousand node slots, so the lock is held for up to
+/// a millisecond.
 const GROUPS_PER_LOCK: usize = 8;
 
 /// A large subtree.

@@ -1,8 +1,8 @@
 //! The members of the ensemble. This server asks the other members for their state with the four-letter word `srvr` on
 //! their client ports, as `zebu status` does.
 //!
-//! A request for the status does not wait for these answers. It returns the latest known state, and starts new queries
-//! in the background. Without requests for the status, this server sends no queries.
+//! A status request does not wait for the members to reply. It returns the latest known state and starts new queries in
+//! the background. No queries are sent while nobody requests the status.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ use super::Console;
 use crate::java_text;
 use crate::shared::Shared;
 
-/// Minimum time between two queries to the same member, in milliseconds.
+/// Minimum time between queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;
 /// Time limit for each answer.
 const PATIENCE: Duration = Duration::from_millis(700);
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_millis(700);
 const ANSWER_BYTES_MAX: u64 = 4096;
 /// Maximum number of members to ask.
 const ASKED_MAX: usize = 64;
-/// Maximum number of characters to show from each string that another server has sent.
+/// Strings received from other servers are truncated to this many characters for display.
 const SHOWN_CHARS: usize = 40;
 
 /// The answers of the other members.
@@ -49,7 +49,7 @@ struct State {
 /// yet.
 type Known = Result<Seen, String>;
 
-/// The state of a member according to its answer.
+/// A member's state, as reported by that member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Seen {
     role: &'static str,

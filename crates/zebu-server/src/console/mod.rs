@@ -44,7 +44,7 @@ use self::kept::Kept;
 pub(crate) use self::own_client::Entrance;
 use self::refusal::Refusal;
 
-/// Maximum number of JSON documents that are created at the same time.
+/// Maximum number of JSON documents built concurrently.
 const TURNS: usize = 2;
 
 /// State that the console keeps between requests.
@@ -57,7 +57,7 @@ pub(crate) struct Console {
     /// Access to the threads that serve clients. Set when these threads have started.
     entrance: OnceLock<Entrance>,
     /// Addresses of the client port and the secure client port. The admin port listens on all addresses by default, but
-    /// must not give other machines access to data that they cannot read through these two ports.
+    /// must not expose data to machines that could not read it through a client port.
     client_ports: Mutex<[Option<SocketAddr>; 2]>,
 }
 

@@ -18,7 +18,7 @@ use crate::shared::Shared;
 
 /// Maximum number of children in one answer.
 const CHILDREN_MAX: usize = 500;
-/// Maximum and default number of bytes of a node's data in one response.
+/// Maximum number of node data bytes in one response. This is also the default.
 const DATA_BYTES_MAX: usize = 1 << 20;
 const DATA_BYTES: usize = 64 << 10;
 
@@ -32,8 +32,8 @@ pub(super) fn serving<'a>(shared: &'a Shared, caller: &Caller) -> Result<RwLockR
     Ok(replica)
 }
 
-/// Returns whether the caller can discover this path by listing children. This requires permission to read all nodes
-/// above it.
+/// Returns whether the caller can discover this path by listing children, which requires read permission on every
+/// ancestor.
 pub(super) fn is_listed(tree: &Tree, path: &str, caller: &Caller) -> bool {
     let slashes = path.match_indices('/').map(|(at, _)| &path[..at]);
     slashes
@@ -90,7 +90,7 @@ fn describe(tree: &Tree, node: &NodeView<'_>, caller: &Caller) -> Value {
     })
 }
 
-/// For a node that the server can delete automatically, returns its kind, and its session or time to live.
+/// Returns the kind of an ephemeral, container or TTL node, along with its owning session or time to live, if any.
 fn kind(tree: &Tree, node: &NodeView<'_>) -> (Option<&'static str>, Option<String>, Option<i64>) {
     match tree.settings().owner_rules.owner(node.stored_stat().ephemeral_owner) {
         Owner::None => (None, None, None),
@@ -112,9 +112,9 @@ fn permissions(perms: Perms) -> Vec<&'static str> {
     granted.map(|(_, name)| name).collect()
 }
 
-/// Answers `children` with some of a node's children, sorted by name. Parameters are `path`, `count`, and the first
-/// child to return: either its number (`from`) or its name (`at`). If no child has this name, the response begins with
-/// the next name in the order.
+/// Handles the `children` request: returns one page of a node's children, sorted by name. Parameters: `path`, `count`,
+/// and the starting point, given as an index (`from`) or a name (`at`). If no child has that name, the page starts at
+/// the next name in sort order.
 pub(super) async fn children(shared: &Arc<Shared>, console: &Console, caller: Caller, request: &Request) -> Answer {
     let path = path_of(request)?.to_owned();
     let count = number(request, "count", CHILDREN_MAX)?.min(CHILDREN_MAX);
@@ -144,7 +144,7 @@ enum Begin {
     At(String),
 }
 
-/// Returns up to `count` names in alphabetical order, beginning with number `from`. Does not sort the other names.
+/// Returns up to `count` names in alphabetical order, starting at index `from`. Does not sort the other names.
 fn page<'a, 'n>(names: &'a mut [&'n str], from: usize, count: usize) -> &'a [&'n str] {
     if from >= names.len() {
         return &[];
@@ -160,8 +160,8 @@ fn page<'a, 'n>(names: &'a mut [&'n str], from: usize, count: usize) -> &'a [&'n
     page
 }
 
-/// Describes a child in a list. A child that was deleted after the names had been read is still listed, but without
-/// children and data.
+/// Describes one entry in a list of children. A child deleted since the names were read is still listed, but with no
+/// children or data.
 fn child(tree: &Tree, parent: &str, name: &str, caller: &Caller) -> Option<Value> {
     let separator = if parent == "/" { "" } else { "/" };
     let Some(node) = tree.node(&format!("{parent}{separator}{name}")) else {

@@ -1,8 +1,8 @@
 //! A client inside the server, through which the console changes nodes.
 //!
-//! The server treats its connection like any other client connection from the address of the console's user. So the
-//! usual order, limits, access control and logging apply to these changes. They work even if the client port does not
-//! accept plain text.
+//! The server treats this client like any other client connecting from the console user's address. The usual ordering,
+//! limits, access control and logging therefore apply to its changes. It works even if the client port does not accept
+//! plain text.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

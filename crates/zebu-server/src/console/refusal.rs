@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use zebu_http::StatusCode;
 use zebu_proto::ErrorCode;
 
-/// The reason why the console sends no document, or does not make a change.
+/// Why the console refused to return a document or make a change.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,

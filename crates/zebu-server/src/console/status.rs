@@ -10,7 +10,7 @@ use super::{Console, members};
 use crate::shared::{ServerRole, Shared};
 use crate::stats::Reading;
 
-/// Answers `status`. The values come from the same sources as those in the replies to four-letter words.
+/// Handles the `status` request. The values come from the same sources as the replies to four-letter words.
 pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
     let role = shared.role();
     let leader = leader(shared, console);

@@ -93,7 +93,7 @@ impl Trial {
         assert_eq!(status, 200, "{answer}");
     }
 
-    /// Requests a document repeatedly, until another thread has created it.
+    /// Polls for a document until a background thread has built it.
     fn read_prepared(&self, document: &str, key: &str) -> Value {
         loop {
             let (status, answer) = self.read(NOBODY, document);
@@ -231,8 +231,8 @@ fn node_is_read_only_as_its_acl_permits() {
     }
     let (_, list) = trial.read(NOBODY, "children?path=/&count=9");
     assert_eq!(list["children"][0]["isHidden"], true, "{list}");
-    // The ACL of the child permits everything to everybody, so clients that know its path can read it. But clients that
-    // cannot read `/own` do not see the child in any list.
+    // The child's ACL is open to everyone, so any client that knows its path can read it. But it is not listed for
+    // clients that cannot read `/own`.
     assert_eq!(trial.read(NOBODY, "node?path=/own/child").0, 200);
     assert_eq!(trial.read_prepared("largest", "subtrees"), Value::Array(Vec::new()));
     let (_, largest) = trial.read(ALICE, "largest");

@@ -1,7 +1,6 @@
 //! Authenticates connections between servers with SASL (`quorum.auth.*`).
 //!
-//! SASL can be enabled in a running ensemble, one server at a time. Restart every server with the settings in the first
-//! row, then every server with the second row, then every server with the third:
+//! SASL can be enabled in a running ensemble with three rolling restarts, one for each row of settings below:
 //!
 //! | `enableSasl` | `learnerRequireSasl` | `serverRequireSasl` | authenticates when it connects | accepts |
 //! |---|---|---|---|---|
@@ -40,8 +39,7 @@ const HEAD_BYTES: usize = 16;
 const TOKEN_BYTES_MAX: usize = 128 << 10;
 /// Maximum number of SASL tokens that the other end may send. Kerberos requires three.
 const ROUNDS_MAX: u32 = 5;
-/// Time limit for detecting whether the other end uses SASL. If it has not started SASL by then, it is treated as a
-/// server without SASL.
+/// How long to wait for the other end to start SASL before treating it as a server without SASL.
 const DETECTION_MAX: Duration = Duration::from_secs(5);
 /// Time limit for the whole authentication, except on connections to a leader. It is long enough to request a Kerberos
 /// ticket from a second KDC if the first does not respond.
@@ -49,12 +47,11 @@ const EXCHANGE_MAX: Duration = Duration::from_secs(15);
 
 /// Authenticates this server to other servers, and other servers to this server.
 pub(super) struct Authentication {
-    /// Credentials of this server; `None` if the server does not authenticate on connections that it opens.
+    /// Credentials of this server; `None` if it does not authenticate on outgoing connections.
     own: Option<ClientLogin>,
     /// Kerberos principal of the other servers.
     service_principal: String,
-    /// Whether Kerberos principals contain the host names that a reverse DNS lookup returns for the servers, instead of
-    /// the host names in the list of servers.
+    /// Whether Kerberos principals use the host names from reverse DNS instead of those in the server list.
     canonicalizes: bool,
     others: ServerLogin,
     is_required: bool,
@@ -80,9 +77,8 @@ pub(crate) enum AuthenticationError {
 pub(super) enum Unauthenticated {
     #[error("the caller does not authenticate itself, which is required (quorum.auth.serverRequireSasl=true)")]
     Missing,
-    /// The caller has closed the connection without starting SASL, which is not required. This is normal on the
-    /// election port: a server with a lower sid sends its initial message, closes the connection, and waits to be
-    /// called back.
+    /// The caller closed the connection without starting SASL, and SASL is optional. This is normal on the election
+    /// port: a server with a lower sid sends its initial message, disconnects, and waits to be called back.
     #[error("the caller has closed the connection")]
     Closed,
     #[error("the caller has failed to authenticate itself: {0}")]
@@ -111,8 +107,8 @@ fn read(config: &Config) -> Result<JaasFile, AuthenticationError> {
     Ok(crate::sasl::read(&config.sasl, path).map_err(LoginError::from)?)
 }
 
-/// Returns two sections of the JAAS file: one for connections that this server opens, and one for connections that it
-/// accepts. Both are required, even if this server uses only one of them. Java ZooKeeper also requires both.
+/// Returns the JAAS sections for outgoing and incoming connections. As in Java ZooKeeper, both are required even if
+/// this server uses only one.
 fn sections<'f>(file: &'f JaasFile, config: &Config) -> Result<(&'f Section, &'f Section), AuthenticationError> {
     let sasl = &config.ensemble.sasl;
     let learner = file.needed_section(&sasl.learner_section)?;
@@ -161,9 +157,9 @@ impl Authentication {
         }))
     }
 
-    /// Authenticates the server that has opened a connection, if that server uses SASL. If SASL is required but not
-    /// used, the connection is refused. `received` contains the bytes that have already been read; afterwards, it
-    /// contains the bytes that follow the SASL packets. `hosts` returns the hosts of all members of the ensemble.
+    /// Authenticates the peer on an incoming connection, if the peer uses SASL. A peer without SASL is refused if SASL
+    /// is required. On entry, `received` holds the bytes already read; on return, it holds the bytes following the SASL
+    /// packets. `hosts` returns the hosts of all ensemble members.
     ///
     /// # Errors
     /// If authentication fails, or is required but missing. The caller must then close the connection. The error is
@@ -246,11 +242,11 @@ impl Authentication {
         found.ok().flatten().unwrap_or_else(|| host.to_owned())
     }
 
-    /// Authenticates this server on a connection that it has opened to `host`. Bytes that follow the SASL packets are
-    /// appended to `received`. `limit` replaces the usual time limit.
+    /// Authenticates this server on an outgoing connection to `host`. Any bytes following the SASL packets are appended
+    /// to `received`. `limit` overrides the usual time limit.
     ///
     /// # Errors
-    /// If one of the two servers does not accept the other.
+    /// If either server rejects the other.
     pub(super) async fn connect(
         &self,
         transport: &mut Transport,
@@ -282,9 +278,8 @@ impl Authentication {
     }
 }
 
-/// Resolves a host name to an address, and returns the name that a reverse DNS lookup gives for this address. Returns
-/// `None` if there is no such name, or if that name does not resolve to the same address and therefore cannot be
-/// trusted.
+/// Resolves a host name, then returns the reverse DNS name of its address. Returns `None` if there is no reverse name,
+/// or if it cannot be trusted because it does not resolve back to the same address.
 ///
 /// Source: `QuorumServer.initializeWithAddressString`, `InetAddress.getCanonicalHostName`.
 fn canonical_name(
@@ -317,7 +312,7 @@ fn host_of(principal: &str) -> Option<&str> {
     parts.next().is_none().then_some(host)
 }
 
-/// Authenticates this server on a connection that it has opened.
+/// Authenticates this server on an outgoing connection.
 async fn prove(
     own: &ClientLogin,
     principal: String,

@@ -1,7 +1,7 @@
 //! Recognizes connections to the election port and the quorum port that do not come from ZooKeeper servers.
 //!
-//! Load balancers and monitoring systems probe these ports every few seconds, which is not worth logging. Errors caused
-//! by servers or misconfigured clients are logged, but each at most once per hour.
+//! Load balancers and monitoring systems probe these ports every few seconds, so probes are not logged. Errors caused
+//! by servers or misconfigured clients are logged, at most once per hour each.
 
 use std::net::IpAddr;
 use std::time::Instant;
@@ -13,7 +13,7 @@ const WORD_BYTES_MAX: usize = 4;
 /// A message that starts with this many text characters belongs to a text protocol, such as HTTP.
 const TEXT_BYTES: usize = 8;
 
-/// Kind of program that has opened a connection, judged by the first bytes that it has sent.
+/// The kind of program that opened a connection, judging by the first bytes it sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum CallerKind {
     /// A monitoring system that only checks whether the port is open. It sends nothing, or a four-letter command.
@@ -41,9 +41,9 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs that a program other than a ZooKeeper server has connected to `port`. Does not log port probes, or errors
-    /// that were logged recently. Returns `true` if the program may be a server after all. The caller must then log the
-    /// error itself.
+    /// Logs a connection to `port` from a program that is not a ZooKeeper server. Port probes and recently logged
+    /// errors are skipped. Returns `true` if the program may be a server after all, in which case logging the error is
+    /// left to the calling code.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
@@ -77,8 +77,7 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // The first bytes of three messages that servers send: an initial message, a sid without any other data,
-            // and a FOLLOWERINFO packet.
+            // The first bytes of three server messages: an initial message, a bare sid, and a FOLLOWERINFO packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

@@ -45,7 +45,7 @@ impl SocketOptions {
 pub(super) struct Patience {
     /// Time limit for an address to accept or refuse the connection.
     pub(super) answer: Duration,
-    /// Total time for repeated attempts to connect to an address that refuses the connection.
+    /// How long to keep retrying an address that refuses the connection.
     pub(super) again: Duration,
 }
 
@@ -103,8 +103,8 @@ pub(super) async fn connect(
         tokio::select! {
             ended = attempts.join_next() => match ended {
                 Some(Ok((place, address, _, Ok(transport)))) => return Ok(Dialled { place, address, transport }),
-                // Schedule the next attempt to connect to this address now. Do not wait for the results of the other
-                // addresses, because some of them may never respond.
+                // Schedule the retry for this address now, without waiting for the other addresses: some of them may
+                // never respond.
                 Some(Ok((place, address, pause, Err(error)))) if may_pass(&error) && since.elapsed() < patience.again => {
                     attempts.spawn(attempt(place, address, (pause * 2).clamp(AGAIN_AFTER, AGAIN_AFTER_MAX)));
                 }
@@ -117,8 +117,8 @@ pub(super) async fn connect(
     }
 }
 
-/// Returns whether another attempt may succeed soon. This is not the case if the other server has refused a
-/// certificate, because it would refuse the same certificate again.
+/// Returns whether a retry may succeed soon. A certificate rejection is final, because the other server would reject
+/// the same certificate again.
 fn may_pass(error: &io::Error) -> bool {
     error.kind() != io::ErrorKind::InvalidData
 }
@@ -130,8 +130,8 @@ async fn connect_to(address: SocketAddr, prepare: impl Fn(&TcpSocket) -> io::Res
     }?;
     prepare(&socket)?;
     let socket = socket.connect(address).await?;
-    // Detect a socket that is connected to itself. This can happen with a local port on which no process listens, if
-    // the kernel chooses the same port as the source port of the connection.
+    // Detect a socket connected to itself. This can happen when connecting to an unused local port, if the kernel picks
+    // that same port as the source port.
     if socket.local_addr()? == socket.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }

@@ -1,5 +1,5 @@
-//! The ensemble member on the node thread: passes events to the member, and carries out its decisions. It writes to disk,
-//! sends packets to other servers, and saves the list of members.
+//! Drives the ensemble member on the node thread: feeds it events and carries out its decisions by writing to disk,
+//! sending packets to other servers, and saving the member list.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,8 +37,7 @@ use crate::random::Random;
 use crate::shared::{CurrentMembership, Shared};
 use crate::{leftovers, recovery, snapshots};
 
-/// Time limit for the tasks of the ports to end when the server stops. It starts after the last data has been sent to
-/// all learners.
+/// How long to wait at shutdown for the port tasks to end, counted from when the last data was sent to all learners.
 const SHUTDOWN: Duration = Duration::from_millis(200);
 
 /// An ensemble member, with the ports, connections and files that it uses. Runs on the node thread.
@@ -159,9 +158,9 @@ impl EnsembleDriver {
                 said,
                 unhandled,
             } => {
-                // If the connection to the leader is already closed, stop following the leader now instead of after all
-                // queued messages. Otherwise, this server would serve clients without a leader in the meantime. Recent
-                // messages are still handled first, because they may contain replies for which clients are waiting.
+                // If the leader connection is already closed, stop following now rather than after draining the queue.
+                // Otherwise, this server would keep serving clients without a leader. Recent messages are still handled
+                // first, because they may carry replies that clients are waiting for.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
@@ -207,10 +206,9 @@ impl EnsembleDriver {
 
 /// Clears the digest of a tree that was received from a leader.
 ///
-/// A Java leader may send a tree that already contains parts of transactions later than the tree's zxid. The tree's
-/// digest then matches no transaction, and at the next start, the digests in the log would seem to be wrong. Java
-/// learners also write an empty digest. They do not omit the digest, because a Java server would then read the next
-/// section as the digest.
+/// A tree from a Java leader may already include parts of transactions newer than its zxid. Its digest then matches no
+/// transaction, which would make the digests in the log look wrong at the next start. Java learners write an empty
+/// digest too. The digest cannot simply be omitted, because a Java server would misread the next section as the digest.
 ///
 /// Source: `DataTree.serializeZxidDigest`.
 fn without_digest(sections: Sections) -> Sections {
@@ -238,7 +236,7 @@ fn publish(member: &Member<ServerOutside>, outside: &mut ServerOutside) {
     stats.publish(peer, &links, own, pending_syncs);
 }
 
-/// Logs that a learner is synchronized, and starts to measure its queue.
+/// Logs that a learner is synchronized, and starts collecting statistics on its send queue.
 fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     let stats = &outside.host.shared.stats.ensemble;
     match outside.links.learners.end_sync(id) {
@@ -264,8 +262,8 @@ pub(crate) struct ServerOutside {
     pub(super) listen_on_all_ips: bool,
     pub(super) protection: Arc<Protection>,
     pub(super) client_port: Arc<Mutex<ClientPort>>,
-    /// The most recent port for learners, which may already be closed. Events whose number differs from `port_number`
-    /// come from an earlier port and are ignored.
+    /// The most recently opened learner port, which may be closed by now. Events not tagged with `port_number` come
+    /// from an earlier port and are ignored.
     pub(super) port: Option<QuorumPort>,
     pub(super) port_number: u64,
     pub(super) links: Links,
@@ -276,7 +274,7 @@ pub(crate) struct ServerOutside {
     pub(super) runtime: BackgroundRuntime,
 }
 
-/// The connections of the current role. They all end with the role.
+/// The connections used in the server's current role. All are closed when the role ends.
 #[derive(Default)]
 pub(super) struct Links {
     learners: Learners,

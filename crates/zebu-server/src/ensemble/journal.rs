@@ -14,7 +14,7 @@ pub(super) struct Journal {
     sid: Sid,
     /// Time at which the current election started; `None` if no election is in progress.
     looking_since: Option<Millis>,
-    /// Current period in which this server does not serve clients; `None` while it serves them.
+    /// The current service outage; `None` while this server is serving clients.
     unserved: Option<Unserved>,
 }
 
@@ -163,8 +163,8 @@ fn log_end_of_role(shared: &Shared, why: &'static str) {
     if shared.is_stopping() {
         tracing::info!(why, "no longer a part of the ensemble");
     } else if why == LEADER_LOST || why == RETIRED {
-        // Log no warning yet, because it is normal to restart or replace a leader. If no leader is found soon, a
-        // warning follows.
+        // Do not warn yet, because restarting or replacing a leader is normal. A warning follows if no leader is found
+        // soon.
         tracing::info!(why, "looking for a leader");
     } else {
         tracing::warn!(why, "looking for a leader");

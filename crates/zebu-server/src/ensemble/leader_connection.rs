@@ -29,12 +29,12 @@ use crate::links::names::Names;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Time limits for connecting to a leader. A learner may learn the result of the election before the new leader does,
-/// so the leader's port may open slightly later. If the port does not open within this time, the server is no longer
-/// the leader, or cannot be reached.
+/// Time limits for connecting to a leader. A learner may get the election result before the new leader does, so the
+/// leader's port may not be open yet. If it does not open within these limits, that server is unreachable or no longer
+/// the leader.
 ///
-/// Java ZooKeeper waits for `initLimit` by default. Most operators set this limit for the transfer of a large tree, and
-/// a learner would spend all that time on a leader whose machine has failed.
+/// Java ZooKeeper waits for `initLimit` by default. But most operators size `initLimit` for transferring a large tree,
+/// so a learner would waste all that time if the leader's machine is down.
 const PATIENCE: Patience = Patience {
     answer: Duration::from_millis(1500),
     again: Duration::from_millis(1500),
@@ -42,17 +42,16 @@ const PATIENCE: Patience = Patience {
 /// Time limit for the first lookup of the leader's host name. The limit is long, because a slow lookup does not mean
 /// that the leader has failed: if the first two nameservers do not respond, a lookup takes ten seconds.
 const LOOK_UP: Duration = Duration::from_secs(12);
-/// Pause before the leader's host name is looked up again, if the lookup has found no address.
+/// Pause before retrying a failed lookup of the leader's host name.
 const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
-/// Minimum time between two attempts to connect, if the leader closes the connection without sending anything. With TLS
-/// or SASL, this may mean that the leader has refused this server, and will refuse it again.
+/// Minimum time between connection attempts when the leader hangs up without sending anything. With TLS or SASL, that
+/// may mean the leader rejected this server and will do so again.
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
-/// Returns the time limits for connecting to one of these servers. If there is only one and
-/// `connectToLearnerMasterLimit` is set, that setting limits how long the server may take to accept the connection. The
-/// learner gives up after `initLimit` in any case. An observer that can choose between several servers does not wait
-/// long for any of them.
+/// Returns the time limits for connecting to one of `routes`. With a single route, `connectToLearnerMasterLimit` (if
+/// set) is the connect timeout, although the learner always gives up after `initLimit`. With several routes, an
+/// observer waits only briefly for each.
 fn patience(config: &Config, routes: &[Route]) -> Patience {
     let limit = config.ensemble.connect_to_learner_master_limit_ticks;
     match limit.filter(|_| routes.len() == 1) {
@@ -79,8 +78,8 @@ struct Task {
 }
 
 impl LeaderConnection {
-    /// Waits for `delay`, then connects to the first of these servers that can be reached. The results are sent to the
-    /// node as events that contain the number `connection`.
+    /// Waits for `delay`, then connects to the first reachable server. Results are sent to the node as events tagged
+    /// with `connection`.
     ///
     /// # Errors
     /// If no thread can be started.
@@ -130,8 +129,8 @@ impl Task {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::warn!(error, "the leader cannot be reached");
-                // Wait until the earliest time for another attempt. This time has usually passed already, because most
-                // failed attempts take longer than the minimum pause.
+                // Wait out the minimum pause between attempts. Usually it has already elapsed, because most failed
+                // attempts take longer than that.
                 let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
                 return self.tell(PeerEvent::LeaderLost { connection });
             }
@@ -299,7 +298,7 @@ impl Task {
     }
 }
 
-/// Connects to the leader or, for an observer, to a follower that serves observers in its place.
+/// Connects to the leader. An observer may connect to a follower that serves observers instead.
 ///
 /// # Errors
 /// If no server can be reached. The error contains the reason for each address.
@@ -343,7 +342,7 @@ mod tests {
     use super::*;
     use crate::ensemble::dial::tests::{firewalled, refusing};
 
-    /// Time limits with which each address is tried only once.
+    /// Time limits that allow only one attempt per address.
     const ONCE: Patience = Patience {
         answer: Duration::from_secs(20),
         again: Duration::ZERO,

@@ -11,18 +11,18 @@ use crate::applied::Applied;
 use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
-/// Maximum total size of transactions that have not been sent to all observers yet, in bytes. At this limit, the
-/// connection of the slowest observer is closed. The observer then reconnects and receives the missing transactions
-/// from the log, which requires little memory. At 20,000 writes per second of 100 bytes each, a stalled observer
-/// reaches the limit only after 17 seconds. By then, it has usually been disconnected already because of `syncLimit`.
+/// Maximum backlog of transactions not yet sent to all observers, in bytes. At this limit, the slowest observer is
+/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 writes of 100
+/// bytes per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually
+/// disconnected it anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
 /// Maximum total size of proposals that have not been sent to all followers yet, in bytes. A stalled follower may be
 /// needed for the quorum, so its connection must stay open even if all requests in flight are unsent. The limit is
 /// therefore higher than the limit for requests in flight (256 MiB, see `limits.rs`).
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
-/// Maximum number of observers to which the node thread writes directly. Direct writes have the lowest latency, but
-/// each takes about ten microseconds. For further observers, the node thread only wakes their tasks, which can send
-/// several packets with one write.
+/// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
+/// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
+/// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -32,8 +32,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
 }
 
-/// Streams of packets that are shared between learners. Followers and observers have separate streams. A learner
-/// usually receives its whole stream, so a single reference can cover many packets.
+/// Packet streams shared between learners: one for followers and one for observers. A learner usually receives every
+/// packet in its stream, so one queue entry can refer to many packets.
 #[derive(Default)]
 struct Broadcasts {
     /// PROPOSAL and COMMIT packets.
@@ -50,7 +50,7 @@ struct Learner {
     /// observer.
     is_observer: bool,
     news: News,
-    /// How the learner is being synchronized; `None` before and afterwards.
+    /// The synchronization method in use; `None` unless the learner is being synchronized.
     sync: Option<SyncKind>,
 }
 
@@ -73,7 +73,7 @@ enum News {
 }
 
 impl Broadcasts {
-    /// Queues a section of the shared stream on the link. First makes all packets in the shared streams readable.
+    /// Seals the shared streams so that all their packets are readable, then queues `section` on the link.
     fn hand_over(&mut self, link: &Link, section: Option<Section>) {
         if let Some(section) = section {
             self.proposals.seal();
@@ -110,8 +110,8 @@ impl Learners {
         self.links.iter().map(|(id, learner)| (*id, &learner.link))
     }
 
-    /// Records that the synchronization of a learner has begun. Returns how many learners are being synchronized in the
-    /// same way.
+    /// Records that a learner has started synchronizing. Returns how many learners are synchronizing by the same
+    /// method.
     pub(super) fn begin_sync(&mut self, id: LearnerId, sync: SyncKind) -> usize {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.sync = Some(sync);
@@ -119,8 +119,8 @@ impl Learners {
         self.count_syncs(sync)
     }
 
-    /// Records that the synchronization of a learner is complete. Returns how the learner was synchronized, and how
-    /// many learners are still being synchronized in the same way.
+    /// Records that a learner has finished synchronizing. Returns the method used, and how many learners are still
+    /// synchronizing by that method.
     pub(super) fn end_sync(&mut self, id: LearnerId) -> Option<(SyncKind, usize)> {
         let sync = self.links.get_mut(&id)?.sync.take()?;
         Some((sync, self.count_syncs(sync)))
@@ -173,8 +173,8 @@ impl Learners {
         }
     }
 
-    /// Returns the link of a learner for which transactions will be read from the log. Before reading, the caller must
-    /// wait until all queued packets have been sent, including those of the next flush: see [`Link::drained`].
+    /// Returns the link of a learner that is about to be sent transactions from the log. Before reading the log, the
+    /// caller must wait for the link to drain, including the packets of the next flush: see [`Link::drained`].
     pub(super) fn read_log(&mut self, id: LearnerId) -> Option<Arc<Link>> {
         let learner = self.links.get_mut(&id)?;
         learner.news = News::Other;
@@ -207,8 +207,7 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Closes connections, those with the most unsent bytes first, until the shared packets occupy at most `bytes_max`
-    /// bytes of memory.
+    /// Closes connections, largest backlog first, until the shared packets use at most `bytes_max` bytes of memory.
     fn close_slowest(&mut self, is_observer: bool, bytes_max: usize) {
         let Broadcasts { proposals, informs } = &self.broadcasts;
         let broadcast = if is_observer { informs } else { proposals };

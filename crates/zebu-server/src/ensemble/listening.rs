@@ -8,24 +8,22 @@ use tokio::net::TcpListener;
 
 use crate::links::names::Place;
 
-/// Maximum number of connections that the kernel holds until this server accepts them.
+/// Length of the kernel's accept queue.
 const BACKLOG: i32 = 128;
 
 /// Result of opening a port.
 pub(super) struct Opened {
     /// The listening sockets, each with the address that was requested.
     pub(super) listeners: Vec<(SocketAddr, TcpListener)>,
-    /// One error for each host name for which no address could be opened, and one for each address that another process
-    /// already uses.
+    /// One error per host name that could not be bound at all, and one per address already in use by another process.
     pub(super) failures: Vec<io::Error>,
 }
 
-/// Opens a port on all addresses of these hosts, except on the addresses in `already`, where the port is already open.
-/// Must be called within a Tokio runtime.
+/// Opens a port on every address of these hosts, skipping the addresses in `already`. Must be called within a Tokio
+/// runtime.
 ///
-/// A host name may have several IPv4 and IPv6 addresses, and other servers may use any of them, so the port is opened
-/// on all of them. An address that does not belong to this machine is ignored if another address of the same host name
-/// belongs to it.
+/// A host name may resolve to several IPv4 and IPv6 addresses. Other servers may use any of them, so all are bound. A
+/// non-local address is ignored as long as the name also has a local one.
 pub(super) fn open(places: &[Place], already: &[SocketAddr]) -> Opened {
     let mut opened = Opened {
         listeners: Vec::new(),

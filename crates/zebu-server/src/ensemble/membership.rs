@@ -15,9 +15,9 @@ use zebu_zab::Members;
 use crate::config::{self, Listen};
 use crate::shared::Shared;
 
-/// Time limit for resolving the host name of the client port. If the time limit expires, the lookup is repeated.
+/// Timeout for resolving the client port's host name. The lookup is retried on timeout.
 const LOOK_UP: Duration = Duration::from_secs(12);
-/// Pause before a host name is looked up again, if the lookup has found no address.
+/// Pause before retrying a failed host name lookup.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(1);
 
 /// State of the client port.
@@ -80,8 +80,7 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
     }
 }
 
-/// Selects one of the addresses to which a host name resolves, by the same rule as when the configuration file is
-/// loaded.
+/// Picks one of a host name's addresses, using the same rule as the configuration loader.
 fn listen_at(addresses: &[SocketAddr], port: u16) -> Listen {
     let addresses: Vec<IpAddr> = addresses.iter().map(SocketAddr::ip).collect();
     Listen {

@@ -1,7 +1,7 @@
 //! Protects connections between servers: encrypts them with TLS, and authenticates servers with SASL.
 //!
-//! A running ensemble can change from plain text to TLS, one server at a time. Restart every server with the settings
-//! in the first row, then every server with the second row, then every server with the third:
+//! A running ensemble can switch from plain text to TLS with three rolling restarts, one for each row of settings
+//! below:
 //!
 //! | `sslQuorum` | `portUnification` | opens connections with | accepts |
 //! |---|---|---|---|
@@ -40,10 +40,9 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Protection {
     tls: Option<Arc<Tls>>,
     sasl: Option<Arc<Authentication>>,
-    /// Time limit for the TLS handshake, and for the SASL authentication, on connections that this server opens:
-    /// `initLimit` ticks. A new Java leader opens its port, then writes a snapshot of the whole tree, and only then
-    /// accepts connections. `None` on the election port, where short limits are enough because servers accept
-    /// connections at any time.
+    /// Timeout for the TLS handshake and for SASL authentication on outgoing connections: `initLimit` ticks. It is this
+    /// long because a new Java leader opens its port but accepts no connections until it has written a full snapshot.
+    /// `None` on the election port, where connections are accepted promptly and short timeouts suffice.
     ///
     /// Source: `Learner.createSocket`, `Leader.lead`.
     pub(super) leader_answer_max: Option<Duration>,
@@ -52,7 +51,7 @@ pub(crate) struct Protection {
 struct Tls {
     context: Arc<TlsContext>,
     greeter: Greeter,
-    /// Whether this server starts a TLS handshake on connections that it opens.
+    /// Whether this server uses TLS on outgoing connections.
     dials: bool,
     accepts_plain_text: bool,
     /// Time limit for the first bytes on an accepted connection. These bytes show whether the other end uses TLS.
@@ -84,13 +83,13 @@ impl Greeter {
         match tasks.join_next().await {
             Some(Ok(result)) => result,
             Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The handshake cannot have been cancelled, because its runtime exists until this value is dropped.
+            // The handshake cannot have been cancelled, because its runtime lives as long as `self`.
             _ => std::future::pending().await,
         }
     }
 }
 
-/// Reason for closing an accepted connection before the first message between the servers.
+/// Why an incoming connection was closed before any protocol message was exchanged.
 #[derive(Debug, Error)]
 pub(super) enum Unprotected {
     #[error("the caller does not use TLS, which is required (sslQuorum=true without portUnification=true)")]
@@ -194,7 +193,7 @@ impl Protection {
     /// Performs the TLS handshake on an accepted connection if the other end starts one, and refuses plain text if TLS
     /// is required. Any plain-text bytes that have been read are appended to `received`, even if plain text is refused.
     ///
-    /// The certificate of the other server has been verified at this point, but the host names in it have not.
+    /// The peer's certificate is verified here, but its host names are not checked yet.
     ///
     /// # Errors
     /// If the handshake fails, or plain text is refused. The caller must then close the connection.
@@ -233,7 +232,7 @@ impl Protection {
         self.tls.is_some() || self.sasl.is_some()
     }
 
-    /// Authenticates the server that has opened a connection: see [`Authentication::accept`].
+    /// Authenticates the peer on an incoming connection: see [`Authentication::accept`].
     ///
     /// # Errors
     /// If authentication fails. The caller must then close the connection.
@@ -249,10 +248,10 @@ impl Protection {
         }
     }
 
-    /// Authenticates this server on a connection that it has opened: see [`Authentication::connect`].
+    /// Authenticates this server on an outgoing connection: see [`Authentication::connect`].
     ///
     /// # Errors
-    /// If one of the two servers does not accept the other.
+    /// If either server rejects the other.
     pub(super) async fn authenticate(
         &self,
         transport: &mut Transport,
@@ -265,15 +264,15 @@ impl Protection {
         }
     }
 
-    /// Checks that a certificate contains a host name of the server `sid`, which the other end claims to be. The
-    /// settings determine whether a mismatch is an error or is only logged. For a server that is not in the
-    /// configuration, `hosts` is empty, so its certificate must contain its IP address.
+    /// Checks that the peer's certificate names a host of server `sid`, which the peer claims to be. Depending on the
+    /// settings, a mismatch is an error or is only logged. If `sid` is not in the configuration, `hosts` is empty and
+    /// the certificate must contain the peer's IP address.
     ///
     /// Java ZooKeeper also accepts the name that DNS gives for the IP address (`ssl.quorum.allowReverseDnsLookup`).
     /// zebu does not: an attacker who controls DNS could choose the accepted name.
     ///
     /// # Errors
-    /// If a mismatch is an error according to the settings. The caller must then close the connection.
+    /// If the name does not match and the settings require a match. The caller must then close the connection.
     pub(super) fn check_name(
         &self,
         certificate: Option<&PeerCertificate>,
@@ -300,8 +299,7 @@ impl Protection {
         Ok(())
     }
 
-    /// Performs the TLS handshake on a connection that this server has opened to `place`. Does nothing if TLS is
-    /// disabled.
+    /// Performs the TLS handshake on an outgoing connection to `place`. Does nothing if TLS is disabled.
     ///
     /// # Errors
     /// If the TLS handshake fails. The error is [`io::ErrorKind::InvalidData`] if the next attempt would fail as well.

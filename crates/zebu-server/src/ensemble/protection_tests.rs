@@ -38,7 +38,7 @@ fn tls(files: &Issued, is_enabled: bool, is_unified: bool) -> Protection {
     })
 }
 
-/// Returns both ends of a new connection: first the end that has connected, then the end that has accepted.
+/// Returns both ends of a new connection: the connecting end, then the accepting end.
 async fn sockets() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let (caller, accepted) = tokio::join!(TcpStream::connect(listener.local_addr().unwrap()), listener.accept());
@@ -207,8 +207,8 @@ async fn certificate_that_does_not_name_its_server_is_logged_once_or_refused() {
     check(&strict, "zoo1").unwrap_err();
 }
 
-/// Returns settings with which a server requires SASL on connections that it opens (`by_learners`) or accepts
-/// (`by_servers`). All users have the same password.
+/// Returns settings that require SASL on outgoing (`by_learners`) or incoming (`by_servers`) connections. All users
+/// have the same password.
 pub(super) fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Protection {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jaas.conf");

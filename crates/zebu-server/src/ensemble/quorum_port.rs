@@ -32,11 +32,10 @@ use crate::shared::Shared;
 
 /// Maximum number of open connections, many times the size of an ensemble.
 const CONNECTIONS_MAX: usize = 1024;
-/// Maximum number of connections on which the learner has not yet identified itself. At this limit, each new connection
-/// replaces the oldest one. The oldest connection is probably not from a learner, because learners identify themselves
-/// immediately.
+/// Maximum number of connections whose learner has not identified itself yet. At the limit, each new connection evicts
+/// the oldest. That one is unlikely to be from a learner, since learners identify themselves immediately.
 const SILENT_MAX: usize = 256;
-/// Maximum length of the data in the first packet, with which a learner identifies itself.
+/// Maximum payload length of the first packet, in which a learner identifies itself.
 const INTRODUCTION_BYTES_MAX: usize = 1 << 10;
 /// Pause between attempts to open a port that is still in use, and the maximum number of attempts.
 const BIND_RETRY: Duration = Duration::from_millis(50);
@@ -47,7 +46,7 @@ const READ_BYTES: usize = 64 << 10;
 
 /// An open quorum port. Dropping this value closes the port, like [`QuorumPort::close`].
 pub(crate) struct QuorumPort {
-    /// Tells the tasks of the port that it is closed. Each task has a receiver until it ends.
+    /// Notifies the port's tasks when the port is closed. Each task holds a receiver for as long as it runs.
     open: watch::Sender<()>,
 }
 
@@ -56,11 +55,11 @@ struct Listener {
     shared: Arc<Shared>,
     protection: Arc<Protection>,
     port: LearnerPort,
-    /// Number of this port. Events of the port contain this number: see [`PeerEvent`].
+    /// Id that tags all events from this port: see [`PeerEvent`].
     number: u64,
     next: Arc<AtomicU64>,
     callers: Mutex<Callers>,
-    /// Recently logged errors that connecting programs caused. The same error is logged at most once per hour.
+    /// Recently logged errors caused by connecting programs. Each error is logged at most once per hour.
     faults: KnownFaults,
 }
 
@@ -68,8 +67,8 @@ struct Listener {
 #[derive(Default)]
 struct Callers {
     count: usize,
-    /// Connections on which the learner has not yet identified itself, oldest first. Each entry contains a signal that
-    /// closes the connection.
+    /// Connections whose learner has not identified itself yet, oldest first. Each entry holds a signal for closing the
+    /// connection.
     silent: BTreeMap<LearnerId, Arc<Notify>>,
 }
 
@@ -89,8 +88,8 @@ impl Drop for Caller {
     }
 }
 
-/// A connection on which any required TLS handshake and SASL authentication have succeeded. Dropping this value closes
-/// the connection.
+/// A connection that has passed any required TLS handshake and SASL authentication. Dropping this value closes the
+/// connection.
 struct Learner {
     caller: Caller,
     link: Arc<Link>,
@@ -107,7 +106,7 @@ impl Drop for Learner {
 }
 
 impl QuorumPort {
-    /// Opens a port for learners on the addresses `places`. Events of the port contain `number`.
+    /// Opens a port for learners on the addresses `places`. Its events are tagged with `number`.
     pub(crate) fn open(
         runtime: &Handle,
         shared: &Arc<Shared>,
@@ -322,8 +321,8 @@ impl Learner {
         received.extend_from_slice(already_received);
         let sending = async {
             match link.run(writing, &self.caller.listener.shared.replica).await {
-                // Go on reading until the learner has closed its end. If the socket were closed with unread data, the
-                // kernel would reset the connection, and the learner could lose the last packets.
+                // Keep reading until the learner closes its end. If the socket were closed with unread data, the kernel
+                // would reset the connection, and the learner could lose the last packets.
                 Ok(()) => std::future::pending().await,
                 Err(error) => error,
             }
@@ -369,7 +368,7 @@ impl Learner {
         }
     }
 
-    /// Checks that the learner's certificate was issued for the server whose id the learner has sent.
+    /// Checks that the learner's certificate matches the server id it sent.
     fn check_name(&self, sid: Sid) -> io::Result<()> {
         let Listener {
             shared,

@@ -105,9 +105,8 @@ impl Voters {
     }
 }
 
-/// After losing its leader, a follower must skip old messages from this leader that are still in its queue. The event
-/// that reports the loss comes after these messages, so handling all of them first would mean serving clients without a
-/// leader in the meantime.
+/// After losing its leader, a follower must skip the leader's stale messages in its queue. The disconnect event is
+/// queued after them, so handling them all first would mean serving clients without a leader.
 #[test]
 fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
     let voters = Voters::start(2);
@@ -122,7 +121,7 @@ fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
         .unwrap();
     let link = Link::new(&Transport::Plain(socket), address).unwrap();
     let shared = &follower.shared;
-    // The number of the follower's current connection is unknown here, so send packets for many connection numbers.
+    // The id of the follower's current connection is unknown here, so send packets for a whole range of ids.
     let connections = (0..100).rev();
     let said: Vec<_> = connections.map(|connection| (connection, link.received(1))).collect();
     assert!(!said[0].1.is_outdated(Duration::ZERO), "the connection is there");
@@ -202,8 +201,8 @@ fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
     voters.stop();
 }
 
-/// A follower must report that its tree differs from the leader's, even if it constantly receives messages. The report
-/// must therefore not depend on the code that handles a silent leader, which does not run in this case.
+/// A follower must report that its tree differs from the leader's even under a constant stream of messages. The report
+/// therefore cannot rely on the silent-leader code path, which never runs in that case.
 #[test]
 fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     let voters = Voters::start(2);

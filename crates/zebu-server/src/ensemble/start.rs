@@ -26,8 +26,8 @@ use crate::random::{Random, random_seed};
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
-/// Maximum total size of transactions that are waiting for this server's disk while the other servers commit them, in
-/// bytes. At 100 MB of writes per second, the disk may block for two seconds.
+/// How far this server's disk may lag while the other servers keep committing, in bytes of transactions. At a write
+/// rate of 100 MB/s, this covers a two-second disk stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
 
 /// The history that a server has on disk.

@@ -34,7 +34,7 @@ impl Unserved {
         }
     }
 
-    /// Creates the record of an interruption that starts at `now`, when the server starts.
+    /// Creates an interruption that begins with server startup, at `now`.
     pub(super) fn at_start(now: Millis) -> Self {
         Self {
             is_start: true,

@@ -11,12 +11,11 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Size above which a chunk is full, in bytes. A stalled link stores one [`Section`] for each chunk that it has not
-/// sent, so chunks should be much larger than a `Section`. They should also be much smaller than the limit for unsent
-/// bytes.
+/// Size in bytes above which a chunk is full. A stalled link stores one [`Section`] per unsent chunk, so chunks should
+/// be much larger than a `Section`, but much smaller than the limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
-/// Maximum number of parts that a full chunk keeps apart.
+/// A full chunk with more parts than this is merged into one buffer.
 const PARTS_KEPT_MAX: usize = 16;
 
 /// A stream of packets that several links share. The stream is stored in chunks. Each chunk is freed once no queue
@@ -34,7 +33,7 @@ pub(crate) struct Broadcast {
 }
 
 struct Chunk {
-    /// Buffers with encoded bytes, each with the offset of its end within the chunk.
+    /// Buffers of encoded bytes, each with its end offset in the chunk.
     parts: Mutex<Vec<(usize, Bytes)>>,
     held: Arc<AtomicUsize>,
 }
@@ -139,9 +138,9 @@ impl Chunk {
         })
     }
 
-    /// Joins the parts of a full chunk if there are many. Each flush adds a part. Under a steady load, the list of parts
-    /// and the unused ends of their buffers would need about a third as much memory as the packets themselves, for as
-    /// long as a stalled link keeps the chunk.
+    /// Merges the parts of a full chunk if there are many. Each flush adds a part, so under steady load the part list
+    /// and unused buffer space would add about a third to the chunk's memory. A stalled link can keep that memory alive
+    /// for a long time.
     fn compact(&self) {
         let mut parts = self.parts.lock();
         if parts.len() > PARTS_KEPT_MAX {

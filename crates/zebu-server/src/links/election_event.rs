@@ -15,7 +15,7 @@ pub(crate) enum ElectionEvent {
         from: Sid,
         notification: Received,
     },
-    /// The port is now connected to the given server, and was not connected to it before.
+    /// The port has gone from disconnected to connected with the given server.
     Reachable(Sid),
     /// The port has failed to connect to the given server, and has no other connection to it. The port tries again as
     /// long as there is a frame to send.
@@ -26,13 +26,13 @@ pub(crate) enum ElectionEvent {
 
 /// A received [`Notification`] that owns its data.
 ///
-/// Only a limited number of these values exist for each peer. At this limit, the election port stops
-/// reading from the peer until one of them is dropped.
+/// The number of live `Received` values per peer is limited. At the limit, the election port stops reading from the
+/// peer until one is dropped.
 #[derive(Debug)]
 pub(crate) struct Received {
     /// State of the sender.
     pub(crate) state: PeerState,
-    /// The server for which the sender votes, or which it follows.
+    /// The server that the sender votes for or follows.
     pub(crate) leader: Sid,
     /// Last zxid of `leader`.
     pub(crate) zxid: Zxid,

@@ -28,13 +28,12 @@ use crate::stats::LearnerQueue;
 /// Maximum number of unsent bytes per link, not counting packets that are shared with other links. A learner forwards
 /// the requests of its clients, so this limit must exceed the limit for requests in flight (256 MiB, see `limits.rs`).
 const OWN_BYTES_MAX: usize = 320 << 20;
-/// Maximum number of bytes received from one server that have not been handled yet. At this limit, this server stops
-/// reading from the connection.
+/// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
 /// Number of bytes to encode each time the tree is locked. The lock is then held for a few hundred microseconds.
 const PIECE_BYTES: usize = 128 << 10;
-/// Time limit for sending the remaining queue before a connection is closed. Without this limit, a frozen process at
-/// the other end could prevent this server from freeing the connection and the tree that is being sent.
+/// Time limit for draining the queue before a connection is closed. Without it, a frozen peer could keep the
+/// connection, and any tree being sent on it, in memory indefinitely.
 pub(crate) const CLOSING_MAX: Duration = Duration::from_secs(2);
 /// Maximum size of one write, in bytes. A kernel accepts a few hundred kilobytes at a time.
 const WRITE_BYTES: usize = 256 << 10;
@@ -54,7 +53,7 @@ pub(crate) struct Link {
     pub(crate) established: WallMillis,
     /// Server id (sid) of the learner, once the learner has sent it.
     sid: OnceLock<Sid>,
-    /// Whether it has already been logged that the learner is synchronized.
+    /// Whether the learner's completed synchronization has been logged.
     is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
@@ -69,7 +68,7 @@ pub(crate) struct Link {
     has_room: Notify,
     /// Whether the transfer of a tree has made progress since the last call to [`Link::take_progress`].
     has_moved: AtomicBool,
-    /// Number of received packets, and how many of them forward a client's request.
+    /// Number of packets received, and how many of them were forwarded client requests.
     received: AtomicU64,
     requests: AtomicU64,
 }
@@ -150,9 +149,8 @@ impl Unhandled {
         self.link.sid()
     }
 
-    /// Returns whether to skip the received bytes: the connection is closed, and the bytes were read more than
-    /// `patience` ago. Without skipping, the node would learn that the connection is closed only after handling all
-    /// queued messages.
+    /// Returns whether these bytes should be skipped because the connection is closed and they were read more than
+    /// `patience` ago. Skipping them lets the node notice the disconnect without first handling every queued message.
     pub(crate) fn is_outdated(&self, patience: Duration) -> bool {
         self.read.elapsed() > patience && self.link.queue.lock().is_closed
     }
@@ -269,8 +267,8 @@ impl Link {
         !self.is_reported.swap(true, Ordering::Relaxed)
     }
 
-    /// Queues a packet until the next [`Link::flush`]. Returns `false` if there are too many unsent bytes, because the
-    /// other server does not read them.
+    /// Queues a packet until the next [`Link::flush`]. Returns `false` if the backlog is too large because the other
+    /// server is not reading.
     pub(crate) fn send(&self, encode: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut queue = self.queue.lock();
         if queue.is_over {
@@ -365,13 +363,13 @@ impl Link {
         self.queue.lock().packets.measure(queue);
     }
 
-    /// Counts received packets. `requests` is the number of those that forward a client's request.
+    /// Adds to the count of received packets. `requests` is how many of them were forwarded client requests.
     pub(crate) fn count_received(&self, packets: u64, requests: u64) {
         self.received.fetch_add(packets, Ordering::Relaxed);
         self.requests.fetch_add(requests, Ordering::Relaxed);
     }
 
-    /// Returns the numbers of packets since the connection was opened or [`Link::reset_traffic`] was called.
+    /// Returns the packet counts since the connection was opened or [`Link::reset_traffic`] was last called.
     pub(crate) fn traffic(&self) -> Traffic {
         let [received, requests] = [&self.received, &self.requests].map(|count| count.load(Ordering::Relaxed));
         self.queue.lock().packets.traffic(received, requests)
@@ -420,8 +418,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until the connection must be closed even if some data is still unsent: [`CLOSING_MAX`] after
-    /// [`Link::close`] was called, or as soon as a TLS connection is abandoned.
+    /// Waits until the connection must be closed regardless of unsent data. That is [`CLOSING_MAX`] after a call to
+    /// [`Link::close`], or immediately when a TLS connection is abandoned.
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;
@@ -433,7 +431,7 @@ impl Link {
         }
     }
 
-    /// Returns whether this server has closed the connection. The remaining data may still be on its way.
+    /// Returns whether this server has closed the connection. The remaining data may still be in flight.
     pub(crate) fn is_over(&self) -> bool {
         self.queue.lock().is_over
     }
@@ -443,7 +441,7 @@ impl Link {
         self.has_moved.store(true, Ordering::Relaxed);
     }
 
-    /// Resets the mark of [`Link::moved`]. Returns whether it was set.
+    /// Clears the flag set by [`Link::moved`], and returns whether it was set.
     pub(crate) fn take_progress(&self) -> bool {
         self.has_moved.swap(false, Ordering::Relaxed)
     }
@@ -671,8 +669,8 @@ pub(crate) mod tests {
         server.stop();
     }
 
-    /// The node receives the event that a connection is closed only after the connection's task has ended. Until then,
-    /// the node may still queue a tree.
+    /// The node learns of a closed connection only after the connection's task has ended, so it may still queue a tree
+    /// in between.
     #[tokio::test]
     async fn capture_of_a_tree_ends_if_the_connection_has_ended_before() {
         let dir = tempfile::tempdir().unwrap();

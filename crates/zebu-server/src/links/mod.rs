@@ -1,9 +1,9 @@
-//! Connections to other servers, as far as other threads know them: what arrives on them, what waits to be sent, and
-//! their statistics. The module `ensemble` opens the connections and uses them.
+//! The parts of server-to-server connections that other threads see: incoming events, outgoing queues and statistics.
+//! The `ensemble` module opens and uses the connections.
 //!
-//! [`events`] and [`election_event`] go to the node thread. It sends packets through a [`link::Link`], whose socket is a
-//! [`transport::Transport`]; packets for several links are encoded once ([`broadcast`]). [`names`] resolves the
-//! addresses of other servers.
+//! [`events`] and [`election_event`] define the events sent to the node thread. The node thread sends packets through a
+//! [`link::Link`], whose socket is a [`transport::Transport`]. Packets for several links are encoded only once
+//! ([`broadcast`]). [`names`] resolves the addresses of other servers.
 
 pub(crate) mod broadcast;
 pub(crate) mod election_event;

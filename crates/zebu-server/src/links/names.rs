@@ -160,7 +160,7 @@ impl Name {
     }
 }
 
-/// Returns the address if the host is already an IP address, which need not be resolved.
+/// Returns the address if the host is an IP literal, which needs no lookup.
 fn literal(place: &HostPort) -> Option<SocketAddr> {
     let ip: IpAddr = place.host.parse().ok()?;
     Some((ip, place.port).into())

@@ -1,4 +1,4 @@
-//! Counts the packets that are sent on a connection, and measures how long they wait.
+//! Counts the packets sent on a connection, and measures how long they wait in its queue.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use zebu_proto::Zxid;
 
 use crate::stats::LearnerQueue;
 
-/// The waiting time is measured for one packet out of this many. Source: `LearnerHandler.markerPacketInterval`.
+/// Wait time is sampled once every this many packets. Source: `LearnerHandler.markerPacketInterval`.
 const MARK_INTERVAL: u64 = 1000;
 /// Maximum capacity of [`Outgoing::writing`] while nothing is being written.
 const PORTIONS_KEPT: usize = 64;
@@ -50,7 +50,7 @@ pub(crate) struct Traffic {
     pub(crate) waiting: u64,
     pub(crate) sent: u64,
     pub(crate) received: u64,
-    /// Number of received packets that forward a client's request.
+    /// Number of forwarded client requests among the received packets.
     pub(crate) requests: u64,
     /// Zxid of the last packet that was sent, or −1.
     pub(crate) last_zxid: i64,
@@ -61,12 +61,11 @@ pub(crate) struct Outgoing {
     waiting: u64,
     sent: u64,
     last_zxid: i64,
-    /// The portions of data that are being written: the number of unsent bytes in each portion, and its packets.
+    /// The batches currently being written, each with its unsent byte count and its packets.
     writing: VecDeque<(usize, Packets)>,
     /// Receives the measurements for the learner.
     measured: Option<Arc<LearnerQueue>>,
-    /// The packet whose waiting time is being measured: the number of packets up to and including this packet that are
-    /// still waiting, and the time at which the packet was queued.
+    /// The packet being timed: how many packets remain in the queue up to and including it, and when it was queued.
     marked: Option<(u64, Instant)>,
     /// Number of packets queued since the last marked packet.
     unmarked: u64,
@@ -157,13 +156,13 @@ impl Outgoing {
         self.marked = None;
     }
 
-    /// Sets the numbers of sent packets to zero. Source: `LearnerHandler.resetObserverConnectionStats`.
+    /// Resets the sent-packet counters. Source: `LearnerHandler.resetObserverConnectionStats`.
     pub(crate) const fn reset(&mut self) {
         self.sent = 0;
         self.last_zxid = NO_ZXID;
     }
 
-    /// Returns these statistics, together with the given numbers of received packets.
+    /// Returns these statistics combined with the given receive counts.
     pub(crate) const fn traffic(&self, received: u64, requests: u64) -> Traffic {
         Traffic {
             waiting: self.waiting,

@@ -117,7 +117,7 @@ impl AsyncWrite for Transport {
     }
 }
 
-/// A socket from which some bytes have already been read. These bytes are returned first when the socket is read again.
+/// A socket with some bytes already read ahead. Subsequent reads return those bytes first.
 pub(crate) struct ReadAhead {
     ahead: Bytes,
     socket: TcpStream,

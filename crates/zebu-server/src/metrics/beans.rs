@@ -1,5 +1,5 @@
-//! The metric names under which exporters publish the management beans (JMX) of Java ZooKeeper. Dashboards for Kafka
-//! and those of Grafana Cloud expect these names.
+//! The metric names that exporters use for Java ZooKeeper's JMX beans. Kafka and Grafana Cloud dashboards expect these
+//! names.
 //!
 //! Source: `ZooKeeperServerMXBean`, `DataTreeMXBean`, `QuorumMXBean`, with the rules of the JMX exporter for
 //! Prometheus.

@@ -1,6 +1,5 @@
-//! The reply to `mntr`, in the format of Java ZooKeeper's default metrics provider: one line for each number. If a
-//! metric has a label, the label is part of the key. The admin command `monitor` uses the same keys without the prefix
-//! `zk_`.
+//! The reply to `mntr`, in the format of Java ZooKeeper's default metrics provider: one value per line. If a metric has
+//! a label, the label is part of the key. The admin command `monitor` uses the same keys without the `zk_` prefix.
 //!
 //! Source: `MonitorCommand`, `DefaultMetricsProvider.dump`, `AvgMinMaxCounter`, `AvgMinMaxPercentileCounter`.
 
@@ -138,8 +137,8 @@ impl Values {
     }
 }
 
-/// Returns the key for one label of a value. Collectors such as Telegraf refuse the whole reply if a key contains
-/// anything but letters, digits and underscores, so other characters become underscores.
+/// Returns the key for a labelled metric. Characters other than letters, digits and underscores become underscores,
+/// because collectors such as Telegraf would otherwise reject the whole reply.
 fn by(label: &str, name: &str) -> String {
     let label = label.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' });
     let mut key: String = label.collect();

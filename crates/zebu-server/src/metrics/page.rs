@@ -11,12 +11,12 @@ use crate::config::MetricNames;
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) names: MetricNames,
-    /// Whether to use the OpenMetrics format instead of the text format of Prometheus. OpenMetrics requires the names
-    /// of release 3.10.
+    /// Whether to use OpenMetrics instead of the Prometheus text format. OpenMetrics requires the metric names of
+    /// ZooKeeper 3.10.
     pub(crate) is_open: bool,
     /// The samples to show; all if empty.
     pub(crate) only: BTreeSet<String>,
-    /// Whether to add the metrics of the process, some of them under the names that are usual for a Java process.
+    /// Whether to include process metrics. Some of them use the conventional JVM metric names.
     pub(crate) with_process: bool,
 }
 

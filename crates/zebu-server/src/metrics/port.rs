@@ -194,8 +194,8 @@ impl Metrics {
     }
 }
 
-/// Returns whether a header field of the request lists `what`, which means that the collector accepts it. Weights are
-/// ignored, because no collector uses a weight of 0 to exclude a format.
+/// Returns whether the given request header lists `what` as acceptable. Quality values are ignored, because no
+/// collector uses `q=0` to exclude a format.
 fn accepts(headers: &HeaderMap, name: header::HeaderName, what: &str) -> bool {
     let lists = headers
         .get_all(name)

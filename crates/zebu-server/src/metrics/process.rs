@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use super::page::{Kind, Page};
 
-/// Number of clock ticks per second in the times that `/proc` reports. Linux uses this value on every architecture.
+/// Clock ticks per second, the unit of the times in `/proc`. Linux uses this value on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns the number of open files.

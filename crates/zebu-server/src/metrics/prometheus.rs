@@ -14,8 +14,8 @@ use super::{beans, process};
 use crate::config::MetricNames;
 use crate::shared::Shared;
 
-/// Values that are only in the reply to `mntr`, because Prometheus expects times in seconds. The page for Prometheus
-/// shows the duration of a step as a histogram instead.
+/// Metrics reported only by `mntr`, because Prometheus expects times in seconds. The Prometheus page shows step
+/// duration as a histogram instead.
 const ONLY_IN_MNTR: [&str; 2] = ["clock_ms", "node_step_time_us"];
 
 /// Returns the page.

@@ -18,8 +18,8 @@ const NODES_MAX: usize = 20_000;
 /// Maximum number of top-level nodes to report.
 const NAMES_MAX: usize = 100;
 
-/// Sums of the limits and of the usage for all quotas below one top-level node. A quota without a limit counts as −1,
-/// as in Java ZooKeeper.
+/// Total limits and usage of all quotas under one top-level node. A quota without a limit counts as −1, as in Java
+/// ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Quota {
     pub(super) count_limit: i64,

@@ -79,8 +79,8 @@ impl<'a> View<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Figures {
     pub(super) reading: Reading,
-    /// The quantiles listed in [`SHARES`], computed from all values since the last reset. `None` if only the number,
-    /// sum, minimum and maximum of the values are known.
+    /// The quantiles listed in [`SHARES`], computed from all values since the last reset. `None` if only the count,
+    /// sum, minimum and maximum are known.
     pub(super) quantiles: Option<[u64; SHARES.len()]>,
     /// The quantiles listed in [`SHARES`], computed from the values of the last few minutes. `None` if they are
     /// unknown, or if there were no values.
@@ -162,8 +162,8 @@ impl Histogram {
     fn new(distribution: &Distribution, first: u32, last: u32, per_second: f64) -> Self {
         let counts = distribution.below_powers(first, last);
         let reading = distribution.read();
-        // Use the larger count. A value that is being added at this moment may be in the histogram already, but not in
-        // the total count yet.
+        // Use the larger count: a value being recorded concurrently may already be in the histogram but not yet in the
+        // total.
         let count = counts.last().copied().unwrap_or(0).max(reading.count);
         let limits = (first..=last).map(|power| (1u64 << power) as f64 / per_second);
         Self {

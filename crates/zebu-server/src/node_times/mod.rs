@@ -15,8 +15,7 @@ use crate::stats::{Distribution, Run, ServerStats};
 
 mod txns;
 
-/// Only one out of this many transactions is used to measure how fast learners acknowledge transactions. Source:
-/// `leader.ackLoggingFrequency`.
+/// Learner acknowledgement latency is sampled once every this many transactions. Source: `leader.ackLoggingFrequency`.
 const ACK_INTERVAL: u64 = 1000;
 /// Maximum number of learners whose acknowledgements are measured.
 const LEARNERS_MAX: usize = 64;
@@ -29,9 +28,8 @@ struct Marked {
     acknowledged: Vec<i64>,
 }
 
-/// Measures how long requests and transactions wait. To avoid reading the clock for each of them, uses the time at
-/// which the current step of the node thread began. Adds the measurements to [`ServerStats`] at most once per
-/// millisecond.
+/// Measures how long requests and transactions wait. Uses the start time of the node thread's current step, to avoid
+/// reading the clock for each one. Publishes the measurements to [`ServerStats`] at most once per millisecond.
 pub(crate) struct NodeTimes {
     /// Time at which the current step began.
     began: Now,
@@ -41,7 +39,7 @@ pub(crate) struct NodeTimes {
     marked: Option<Marked>,
     /// Whether this server is a learner that is synchronized with its leader.
     is_learner: bool,
-    /// Time at which this learner began to connect to the leader. `None` after it has been synchronized.
+    /// When this learner started connecting to the leader. `None` once it is synchronized.
     connecting_since: Option<Millis>,
     queue: Run,
     taken: Run,
@@ -220,8 +218,8 @@ impl NodeTimes {
         });
     }
 
-    /// Records that a batch of transactions is durable. `flushing` is the time that the node thread has spent writing
-    /// the batch, or zero if another thread has written it.
+    /// Records that a batch of transactions is durable. `flushing` is how long the node thread spent writing the batch,
+    /// or zero if another thread wrote it.
     pub(crate) fn logged(&mut self, stats: &ServerStats, batch: &LogBatch, flushing: Duration) {
         let Some(last) = batch.last_zxid() else { return };
         let flushing_ms = i64::try_from(flushing.as_millis()).unwrap_or(i64::MAX);
@@ -288,7 +286,7 @@ impl NodeTimes {
     }
 }
 
-/// Adds the time between two moments. Ignores a negative time, which means that the clocks of two servers differ.
+/// Records the time elapsed between two timestamps. A negative result means clock skew between servers, and is ignored.
 fn measure(run: &mut Run, to: &Distribution, since: WallMillis, now: WallMillis, count: u64) {
     if let Ok(elapsed_ms) = u64::try_from(now.0.saturating_sub(since.0)) {
         run.add_several(to, elapsed_ms, count);

@@ -7,10 +7,10 @@ use zebu_proto::{WallMillis, Zxid};
 /// Maximum length of the queue of transactions in flight. If the queue is full, the oldest transactions are not
 /// measured. Usually, one entry is added per millisecond.
 const PORTIONS_MAX: usize = 4096;
-/// The preparation time is read from only one out of this many transactions, because reading it from each one takes
-/// measurable time. The others are assumed to have been prepared at the same time as the previous transaction.
+/// The prepare timestamp is read once every this many transactions, because reading every one has a measurable cost.
+/// The transactions in between reuse the last timestamp read.
 const TXNS_PER_TIME: usize = 32;
-/// Byte offset of the time in a serialized transaction. The session, the cxid and the zxid precede the time.
+/// Byte offset of the timestamp in a serialized transaction. It follows the session, the cxid and the zxid.
 const TIME_AT: usize = 20;
 
 /// A stage that transactions reach.
@@ -48,8 +48,8 @@ pub(super) struct TxnsInFlight {
 }
 
 impl TxnsInFlight {
-    /// Adds the transactions that follow those of the previous call, and calls `measure` for each new [`Portion`].
-    /// `arrived` is `None` for transactions that this server has prepared.
+    /// Appends transactions, continuing from the previous call, and calls `measure` for each new [`Portion`]. `arrived`
+    /// is `None` for transactions prepared on this server.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,

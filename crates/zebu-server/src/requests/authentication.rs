@@ -11,13 +11,13 @@ use super::{Flow, Handled, Turn};
 use crate::java_text::Host;
 
 impl Turn<'_> {
-    /// Counts a packet that concerns only the connection.
+    /// Counts a received connection-level packet.
     pub(super) fn count_received(&mut self) {
         self.received += 1;
         self.conn.outbox.peek().stats.received += 1;
     }
 
-    /// Sends the reply to a packet that concerns only the connection.
+    /// Sends the reply to a connection-level packet.
     fn reply(&self, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
         let mut queue = self.conn.outbox.lock();
         queue.rope.reply(header, body);
@@ -45,8 +45,8 @@ impl Turn<'_> {
         let address = Host(self.conn.peer.ip()).to_string();
         let ensemble_names = self.shared.config.auth.ensemble_names.as_ref();
         let proved = match Request::decode(OpCode::Auth, frame.body) {
-            // This scheme does not identify the client. It only keeps out clients of other ensembles. There is no error
-            // reply, because it would make these clients give up. Without a reply, they try another server. Source:
+            // This scheme does not identify the client; it only keeps out clients of other ensembles. No error reply is
+            // sent, because that would make such a client give up instead of trying another server. Source:
             // `EnsembleAuthenticationProvider`.
             Ok(Request::Auth { scheme, auth }) if scheme == "ensemble" && ensemble_names.is_some() => {
                 let name = auth.unwrap_or_default();

@@ -86,8 +86,8 @@ impl Turn<'_> {
     }
 }
 
-/// Returns whether an operation may be refused if it has waited too long. Operations that concern only the connection
-/// are never refused; in Java ZooKeeper they never wait. Source: `Request.isThrottlable`.
+/// Returns whether an operation may be refused for waiting too long. Connection-level operations are never refused, as
+/// they never wait in Java ZooKeeper. Source: `Request.isThrottlable`.
 fn is_throttlable(op: i32) -> bool {
     ![OpCode::Ping, OpCode::CloseSession, OpCode::Auth, OpCode::Sasl]
         .map(OpCode::code)

@@ -5,8 +5,7 @@
 //! ([`zebu_tree::Restoration`]), and sends the changes to the node thread ([`steps`]). Clients cannot write in the
 //! meantime.
 //!
-//! If the thread cannot complete its work, only some of the changes have been made. The next attempt makes the
-//! remaining ones.
+//! If a restore is interrupted, its changes are only partly applied. The next attempt applies the rest.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -28,12 +27,12 @@ mod steps;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
-/// Maximum number of steps that are sent to the node thread before it has completed earlier ones, and minimum number of
-/// changes in a step. The node thread handles that many changes in a few milliseconds.
+/// Maximum number of steps in flight to the node thread, and minimum number of changes per step. The node thread
+/// handles that many changes in a few milliseconds.
 const STEPS_AHEAD: usize = 4;
 const STEP_CHANGES: usize = 256;
-/// A step also ends when its changes write this much data, in bytes. All steps in flight therefore stay far below the
-/// amount of unsent data at which a leader closes the connections of its followers.
+/// A step also ends once its changes write this many bytes. This keeps the steps in flight far below the backlog at
+/// which a leader disconnects its followers.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum number of attempts to make the tree equal to the snapshot. Another attempt is needed only if nodes have
 /// expired in the meantime.
@@ -102,8 +101,7 @@ pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) 
     } else {
         let replaced = work.replace();
         work.in_flight.clear();
-        // Ignore errors: if this step fails, the server has lost its role, and clients are no longer prevented from
-        // writing.
+        // Ignore errors: this step fails only if the server has lost its role, which already unblocks client writes.
         let _ = work.submit(RestoreStep::End).and_then(|()| work.finish());
         replaced?;
     }
@@ -162,7 +160,7 @@ impl Work<'_> {
         Err(RestoreError::Interrupted("nodes expire as fast as they are created"))
     }
 
-    /// Makes the changes that the last comparison has found.
+    /// Applies the changes found by the last comparison.
     fn change(&mut self) -> Result<(), RestoreError> {
         loop {
             let changes = self.restoration.next_deletions(self.shared.replica.read().tree());

@@ -1,4 +1,4 @@
-//! Receives a snapshot in a temporary folder, and loads it in the same way as a server that is starting.
+//! Receives a snapshot into a temporary folder, and loads it just as a server does at startup.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -23,7 +23,7 @@ const VERSION_DIR: &str = "version-2";
 /// Zxid in the file name of the received snapshot. Any zxid would do, because no log follows the snapshot. With 0, the
 /// store treats an incomplete snapshot as the beginning of a new database.
 const ZXID: Zxid = Zxid::ZERO;
-/// Disk space that must be free before each portion of the snapshot is written, in addition to the reserve, in bytes.
+/// Free disk space required on top of the reserve before writing each portion of the snapshot, in bytes.
 const PORTION_BYTES: u64 = 1 << 20;
 
 /// Receives a snapshot in `portions`, and returns its tree. `None` marks the end of the snapshot.
@@ -71,7 +71,7 @@ fn suffix(start: &[u8]) -> Result<&'static str, RestoreError> {
     }
 }
 
-/// Loads the snapshot in `folder`, which has `length` bytes.
+/// Loads the snapshot of `length` bytes from `folder`.
 fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreError> {
     let options = StoreOptions {
         record_bytes_max: shared.store.options().record_bytes_max,
@@ -134,7 +134,7 @@ fn place(shared: &Shared) -> PathBuf {
     shared.config.data_dir.join(VERSION_DIR).join(FOLDER)
 }
 
-/// Removes the folder of an earlier process that crashed while it received a snapshot.
+/// Removes the folder left by an earlier process that crashed while receiving a snapshot.
 pub(crate) fn remove_leftover(shared: &Shared) {
     drop(Folder(place(shared)));
 }

@@ -25,14 +25,14 @@ use crate::ensemble::protection::Unprotected;
 use crate::links::transport::Transport;
 use crate::listeners::canonical;
 
-/// Maximum number of connections on which no initial message has arrived yet. At this limit, each new connection
-/// replaces the oldest one, which is probably not from a server: servers identify themselves immediately.
+/// Maximum number of connections still waiting for an initial message. At the limit, each new connection evicts the
+/// oldest. That one is unlikely to be from a server, since servers identify themselves immediately.
 pub(super) const SILENT_MAX: usize = 64;
-/// Sid sent by observers to which no sid was assigned.
+/// Sid sent by observers that have not been assigned one.
 ///
 /// Source: `QuorumPeer.OBSERVER_ID`.
 const NO_SID: Sid = Sid(i64::MAX);
-/// Maximum number of addresses used from an initial message when this server has to connect to the sender.
+/// Maximum number of addresses from an initial message to try when calling the sender back.
 const ADDRESSES_MAX: usize = 8;
 
 /// Accepts connections until the port stops.
@@ -72,7 +72,7 @@ async fn accept(port: &Arc<Inner>, listener: &tokio::net::TcpListener, stopping:
     }
 }
 
-/// Connections on which no initial message has arrived yet, oldest first.
+/// Connections still waiting for an initial message, oldest first.
 #[derive(Default)]
 struct Silent {
     tasks: JoinSet<()>,
@@ -241,8 +241,8 @@ async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>)
     }
 }
 
-/// Passes the connection to the task of the peer if the peer has the larger sid. Otherwise, closes the connection and
-/// lets the task open a new one: of any two servers, the one with the larger sid must open the connection.
+/// Passes the connection to the peer's task if the peer has the larger sid. Otherwise, closes it and has the task call
+/// back, because connections must be opened by the server with the larger sid.
 fn hand_over(
     port: &Arc<Inner>,
     message: InitialMessage,

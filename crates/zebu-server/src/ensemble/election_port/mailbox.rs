@@ -8,10 +8,10 @@ use super::link::Link;
 
 /// What to do after another server has connected and identified itself.
 pub(super) enum Arrival {
-    /// The other server has the larger sid, so the connection that it has opened is kept.
+    /// The other server has the larger sid, so its connection is kept.
     Connection(Box<Link>),
-    /// The other server has the lower sid, so its connection is closed, and this server connects to it instead. The
-    /// addresses that the other server has sent, if any, are tried first.
+    /// The other server has the lower sid, so this server closes the connection and calls back. Any addresses sent by
+    /// the other server are tried first.
     CallBack(Vec<HostPort>),
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Mailbox {
 #[derive(Default)]
 struct Slots {
     frame: Option<Vec<u8>>,
-    /// Whether the frame was queued after the latest attempt to connect.
+    /// Whether the frame was queued after the latest connection attempt.
     is_frame_new: bool,
     arrival: Option<Arrival>,
 }

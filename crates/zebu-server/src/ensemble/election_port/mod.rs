@@ -9,13 +9,13 @@
 //! | larger sid, accepts | closes the new connection and the previous one, and connects to the other server |
 //! | lower sid, accepts | replaces the previous connection with the new one |
 //!
-//! Each peer has a task ([`peer`]) that owns its connection and makes all attempts to connect. The task has a mailbox
-//! with room for one frame to send and one new connection. Newer ones replace older ones, because only the latest vote
-//! matters. The listeners ([`listener`]) identify the servers that connect, and put the connections into the mailboxes.
+//! Each peer has a task ([`peer`]) that owns its connection and makes all connection attempts. The task's mailbox holds
+//! one outgoing frame and one new connection. Newer entries replace older ones, because only the latest vote matters.
+//! The listeners ([`listener`]) identify connecting servers and put their connections into the mailboxes.
 //!
-//! There are two deviations from Java ZooKeeper. First, a lost connection is restored immediately instead of with the
-//! next vote. This shows early whether the other server is still running. Second, there is a limit for connections
-//! without an initial message, and another limit for servers that are not members of the ensemble.
+//! This differs from Java ZooKeeper in two ways. First, a lost connection is reopened immediately rather than on the
+//! next vote, which reveals sooner whether the other server is still running. Second, there are limits on the number of
+//! unidentified connections and on the number of connected non-members.
 //!
 //! Source: `QuorumCnxManager`.
 
@@ -48,13 +48,12 @@ use super::listening;
 use crate::links::election_event::EventSink;
 use crate::links::names::Place;
 
-/// Pause between two attempts to open the port. Source: `QuorumCnxManager.Listener`.
+/// Pause between attempts to open the port. Source: `QuorumCnxManager.Listener`.
 const BIND_PAUSE: Duration = Duration::from_secs(1);
-/// First and maximum pause between two attempts to open the port on a new address. The pause doubles with each attempt.
+/// Initial and maximum pause between attempts to open the port on a new address. The pause doubles with each attempt.
 const MOVE_PAUSE: Duration = Duration::from_millis(50);
 const MOVE_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Time limit for resolving the new host name of this server after its address has changed. If the time limit expires,
-/// the lookup is repeated.
+/// Timeout for resolving this server's new host name after an address change. The lookup is retried on timeout.
 const LOOK_UP: Duration = Duration::from_secs(12);
 
 /// The election port of a server. It stays open until it is stopped or dropped.
@@ -144,9 +143,9 @@ impl ElectionPort {
         }
     }
 
-    /// Changes the addresses of this server. As soon as the port is open on one new address, or a new address turns out
-    /// to be in use, the old addresses are closed, and new connections announce the new addresses. The port keeps trying
-    /// to open the remaining new addresses.
+    /// Moves the port to new addresses. The switch happens as soon as one new address is bound or turns out to be in
+    /// use: the old addresses are closed, and new connections announce the new ones. Binding is retried for the
+    /// remaining new addresses.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.
@@ -170,9 +169,8 @@ impl ElectionPort {
         self.inner.own.lock().open.iter().map(|open| open.local).collect()
     }
 
-    /// Sends a frame to a server, and connects to it first if necessary. The frame replaces any unsent frame for the
-    /// same server. Each new connection starts with the last frame that was sent, because it may have been lost with
-    /// the old connection.
+    /// Sends a frame to a server, connecting first if necessary. The frame replaces any unsent frame for that server.
+    /// The last frame is resent on every new connection, in case it was lost with the old one.
     ///
     /// Frames for a server that is not a member are sent only while it is connected.
     pub(crate) fn send(&self, to: Sid, frame: Vec<u8>) {
@@ -254,7 +252,7 @@ impl Inner {
             let found = self.config.names.find(&places, LOOK_UP).await;
             let missing = self.move_own(addresses, &found, &initial_message);
             let Some(error) = missing.first() else { return };
-            // Another server may release the address within the first second.
+            // Do not log an error during the first second: another server may be about to release the address.
             if pause >= BIND_PAUSE && !std::mem::replace(&mut is_told, true) {
                 tracing::error!(%error, "the election port is not open where others look for it; make the address available, it is tried again");
             }
@@ -263,8 +261,8 @@ impl Inner {
         }
     }
 
-    /// Opens the port on the new addresses. As soon as one of them is open or turns out to be in use, closes the port on
-    /// the old addresses. Returns an error for each new address that could not be opened yet.
+    /// Binds the new addresses. Closes the old ones as soon as a new address is bound or turns out to be in use.
+    /// Returns an error for each new address that could not be bound yet.
     fn move_own(
         self: &Arc<Self>,
         addresses: &[HostPort],
@@ -282,9 +280,9 @@ impl Inner {
         }
         let wanted: Vec<&SocketAddr> = found.iter().flat_map(|(_, found)| found).flatten().collect();
         let is_wanted = |open: &Open| wanted.iter().any(|wanted| listening::covers(&open.address, wanted));
-        // Close the old addresses only after a new address is open, so that other servers can always connect. But if a
-        // new address is in use, its owner may be a server that waits for one of the old addresses. Java ZooKeeper
-        // always closes the old addresses first.
+        // Keep the old addresses open until a new one is bound, so that other servers can always connect. The exception
+        // is a new address that is in use: the server holding it may be waiting for one of our old addresses. Java
+        // ZooKeeper always closes the old addresses first.
         let is_in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
         if own.open.iter().any(is_wanted) || opened.failures.iter().any(is_in_use) {
             own.open.retain(is_wanted);

@@ -1,6 +1,6 @@
-//! The task of one peer. It owns the connection and makes all attempts to connect.
+//! The per-peer task, which owns the connection to the peer and makes all connection attempts.
 //!
-//! In this file, a peer is called larger or lower if its sid is larger or lower than the sid of this server.
+//! In this file, "larger peer" and "lower peer" refer to how the peer's sid compares with this server's.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -23,13 +23,12 @@ use crate::links::election_event::{ElectionEvent, Received};
 /// ensemble.
 pub(super) const STRANGERS_MAX: usize = 32;
 
-/// Maximum number of notifications received from one peer that have not been handled yet. At this limit, the task stops
-/// reading from the peer.
+/// Maximum number of unhandled notifications per peer. At this limit, the task stops reading from the peer.
 pub(super) const UNHANDLED_MAX: usize = 8;
 /// Number of consecutive malformed messages after which the connection is closed. Java ZooKeeper tolerates any number.
 /// A lower limit would not help, because the peer sends the same message again on the next connection.
 const MALFORMED_MAX: u32 = 8;
-/// Minimum time between two attempts to connect, even if an event such as a new vote calls for an immediate attempt.
+/// Minimum time between connection attempts, even if an event such as a new vote calls for an immediate attempt.
 const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// Pause after the first failed attempt to connect. The pause doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -37,16 +36,16 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// Time limit for a larger peer to call back.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause after a peer with a larger sid has closed the connection. Such a peer usually opens a new connection
-/// immediately. If this server connected at the same time, the peer would close its own new connection, and this could
-/// repeat forever.
+/// How long to wait before reconnecting after a peer with a larger sid closes the connection. Such a peer usually calls
+/// back immediately. If this server connected at the same time, the peer would drop its own new connection, and the
+/// cycle could repeat forever.
 const CALL_BACK_GRACE: Duration = Duration::from_millis(100);
-/// Minimum duration of a successful connection. A connection that ends earlier counts as a failure, unless it has
-/// delivered a notification.
+/// How long a connection must last to count as successful. A shorter one counts as a failure unless it delivered a
+/// notification.
 const WORTHWHILE: Duration = Duration::from_secs(1);
 
-/// Time without a connection after which a warning about the missing server is logged. After a shorter time, the server
-/// may still be restarting, or may not have been started yet.
+/// How long a server may be unreachable before a warning is logged. Until then, it may simply be restarting or not
+/// started yet.
 const MISSING_AFTER: Duration = Duration::from_secs(30);
 
 impl Inner {
@@ -58,9 +57,8 @@ impl Inner {
         mailbox
     }
 
-    /// Passes a new connection, or the request to open one, to the task of the peer. Starts this task if there is none.
-    /// Returns `false` if the task cannot be started, because too many servers that are not members are already
-    /// connected.
+    /// Passes a new connection or a call-back request to the peer's task, starting the task if needed. Returns `false`
+    /// if it cannot be started because too many non-members are already connected.
     pub(super) fn deliver(self: &Arc<Self>, sid: Sid, arrival: Arrival, stopping: &watch::Receiver<bool>) -> bool {
         let mut peers = self.peers.lock();
         let strangers = peers.mailboxes.keys().filter(|sid| !peers.addresses.contains_key(sid));
@@ -79,16 +77,14 @@ pub(super) struct PeerTask {
     port: Arc<Inner>,
     sid: Sid,
     mailbox: Arc<Mailbox>,
-    /// The last frame that was sent. Each new connection starts with this frame, because it may have been lost.
+    /// The last frame sent. It is resent on every new connection, in case it was lost.
     last: Option<Vec<u8>>,
     unhandled: Arc<Semaphore>,
     /// Whether the peer was last reported as reachable; `None` before the first report.
     is_reachable: Option<bool>,
-    /// Addresses sent by a peer with a lower sid, to which this server must now connect. `None` if the peer has not
-    /// asked for a connection.
+    /// Addresses at which a peer with a lower sid wants to be called back. `None` if no call-back was requested.
     call_back: Option<Vec<HostPort>>,
-    /// Time by which a peer with a larger sid must have connected, after this server has asked it to. `None` if this
-    /// server is not waiting for such a connection.
+    /// Deadline for a peer with a larger sid to call this server back. `None` if no call-back is expected.
     is_called_until: Option<Instant>,
     /// Until this time, the server waits for a peer with a larger sid to connect first: see [`CALL_BACK_GRACE`].
     is_calling_back_until: Option<Instant>,
@@ -99,8 +95,7 @@ pub(super) struct PeerTask {
     /// Number of consecutive failed connections. A connection that was closed too soon also counts as failed: see
     /// [`WORTHWHILE`].
     failures: u32,
-    /// Start of the current period without a successful connection to the peer; `None` once a warning about this has
-    /// been logged.
+    /// When the peer became unreachable; `None` once the warning has been logged.
     away_since: Option<Instant>,
 }
 
@@ -170,8 +165,7 @@ impl PeerTask {
         self.sid > self.port.config.sid
     }
 
-    /// Returns whether the peer is not a member of the ensemble. This server connects to such a peer only if the peer
-    /// has connected first.
+    /// Returns whether the peer is a non-member. This server connects to a non-member only to call it back.
     fn is_stranger(&self) -> bool {
         self.port.configured_addresses(self.sid).is_empty()
     }
@@ -243,8 +237,7 @@ impl PeerTask {
         };
         let greeted = match connected {
             Ok(dialled) => {
-                // The successful connection shows that the peer is running, so first give the peer time to open its own
-                // connection.
+                // The peer accepted our connection, so it is running. Give it time to open its own connection first.
                 if let Some(until) = self.is_calling_back_until.take() {
                     tokio::select! {
                         biased;
@@ -285,8 +278,8 @@ impl PeerTask {
         }
     }
 
-    /// Identifies and authenticates this server on a connection that it has opened. The initial message must be sent in
-    /// a single write: see [`zebu_proto::quorum::InitialMessage`].
+    /// Identifies and authenticates this server on an outgoing connection. The initial message must be sent in a single
+    /// write: see [`zebu_proto::quorum::InitialMessage`].
     async fn greet(&self, dialled: Dialled) -> Result<Box<Link>, String> {
         let Dialled {
             address,
@@ -316,8 +309,8 @@ impl PeerTask {
         self.retry_at = Instant::now() + backoff(self.failures);
     }
 
-    /// Returns the addresses at which to try to reach the peer. Addresses that the peer itself has sent come first,
-    /// because they are newer than the configured ones.
+    /// Returns the addresses to try for the peer. Addresses sent by the peer come first, because they are newer than
+    /// the configured ones.
     fn addresses(&mut self) -> Vec<HostPort> {
         let mut addresses = self.call_back.take().unwrap_or_default();
         let said = addresses.len();
@@ -413,7 +406,7 @@ impl PeerTask {
         if self.is_larger() {
             self.is_calling_back_until = Some(now + CALL_BACK_GRACE);
         }
-        // Also report a peer as unreachable if it repeatedly accepts connections and closes them again.
+        // Also report a peer as unreachable if it keeps accepting connections only to close them.
         if self.is_stranger() || !self.has_something_to_say() || self.failures > 1 {
             self.report(false);
         }
@@ -479,7 +472,7 @@ impl PeerTask {
     }
 }
 
-/// Returns how long to wait before the next attempt to connect, after this number of consecutive failures.
+/// Returns the reconnect delay after `failures` consecutive failures.
 fn backoff(failures: u32) -> Duration {
     let doublings = failures.saturating_sub(1).min(10);
     BACKOFF_MAX.min(BACKOFF_MIN * (1 << doublings))

@@ -68,15 +68,14 @@ pub(super) struct Inner {
     pub(super) peers: Mutex<Peers>,
     pub(super) own: Mutex<Own>,
     pub(super) events: EventSink,
-    /// Recently logged errors that connecting programs caused. The same error is logged at most once per hour.
+    /// Recently logged errors caused by connecting programs. Each error is logged at most once per hour.
     pub(super) faults: KnownFaults,
     /// Set to `true` to stop the port. Every task watches this value.
     pub(super) stop: watch::Sender<bool>,
 }
 
 pub(super) struct Peers {
-    /// Mailboxes of the tasks for all other members, and for strangers that are connected or to which this server is
-    /// connecting. A stranger is a server that is not a member of the ensemble.
+    /// Task mailboxes for all other members, and for strangers (non-members) with an open or pending connection.
     pub(super) mailboxes: BTreeMap<Sid, Arc<Mailbox>>,
     /// Election addresses of the other members.
     pub(super) addresses: BTreeMap<Sid, Vec<HostPort>>,
@@ -96,7 +95,7 @@ pub(super) struct Own {
 pub(super) struct Open {
     /// The address as requested.
     pub(super) address: SocketAddr,
-    /// The actual address of the socket, with the port number that the kernel has chosen if port 0 was requested.
+    /// The address actually bound. If port 0 was requested, this contains the port chosen by the kernel.
     pub(super) local: SocketAddr,
     pub(super) _open: watch::Sender<()>,
 }

@@ -19,7 +19,7 @@ use crate::links::election_event::ElectionEvent;
 mod moving;
 mod sasl;
 
-/// Time limit for each wait. It is exceeded only if a test fails.
+/// Timeout for every wait. Only a failing test reaches it.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns a loopback address that no other program on this machine uses, not even for outgoing connections. A test can
@@ -211,9 +211,8 @@ async fn accept(listener: TcpListener) -> (tokio::net::TcpListener, TcpStream) {
     (listener, socket)
 }
 
-/// Waits until exactly `count` of the connections accepted by these servers are open. A single reading of the kernel's
-/// connection table is unreliable: if the table changes at the same time, a connection may appear in it twice or not at
-/// all.
+/// Waits until these servers have exactly `count` accepted connections open. A single read of the kernel's connection
+/// table is unreliable: a concurrent change can make a connection appear twice or not at all.
 async fn have_connections(accepted_by: &[SocketAddr], count: usize) {
     let wait = async {
         while connections(accepted_by) != count {
@@ -426,8 +425,8 @@ async fn a_lower_server_that_calls_is_called_back() {
     server.port.send(Sid(1), frame(4));
     reads(&mut socket, &frame(4)).await;
 
-    // A second initial message closes the existing connection. It contains the unspecified address `0.0.0.0`, to which
-    // no one can connect, so the port connects to the configured address.
+    // A second initial message closes the existing connection. The message announces the unreachable address `0.0.0.0`,
+    // so the port falls back to the configured address.
     is_closed(plan.call(&server, 1, "0.0.0.0:1").await).await;
     is_closed(socket).await;
     let (_listener, mut socket) = accept(listener).await;
@@ -486,8 +485,7 @@ async fn whoever_does_not_introduce_himself_properly_is_turned_away() {
         socket.write_all(&bytes).await.unwrap();
         is_closed(socket).await;
     }
-    // Connections whose initial message contains the sid of the server that they connect to, in both message formats.
-    // The votes sent on them are ignored.
+    // Connect using the server's own sid, once in each message format. Votes sent on these connections are ignored.
     let mut twin = plan.call(&a, 1, "127.0.0.1:1").await;
     let _ = twin.write_all(&frame(99)).await;
     is_closed(twin).await;
@@ -626,7 +624,7 @@ async fn a_stranger_is_heard_and_answered_while_it_is_there() {
     nameless.write_all(&frame(6)).await.unwrap();
     assert_eq!(server.round_from(-1).await, 6);
 
-    // If the port cannot connect to a non-member, it forgets this server.
+    // The port forgets a non-member that it cannot connect to.
     is_closed(plan.call(&server, -6, "0.0.0.0:1").await).await;
     let refusing = TcpListener::bind((own_ip(), 0)).unwrap();
     let nowhere = refusing.local_addr().unwrap().to_string();
@@ -646,8 +644,8 @@ async fn strangers_are_only_so_many() {
         server.becomes(true, sid).await;
     }
     is_closed(plan.call(&server, 99, "127.0.0.1:1").await).await;
-    // The limit applies only to servers that are not members of the ensemble, so a member can still connect. Another
-    // non-member can connect only after one of the connected non-members has disconnected.
+    // The limit applies only to non-members, so a member can still connect. Another non-member must wait until one of
+    // them disconnects.
     let mut member = plan.call(&server, 2, "127.0.0.1:1").await;
     member.write_all(&frame(1)).await.unwrap();
     assert_eq!(server.round_from(2).await, 1);

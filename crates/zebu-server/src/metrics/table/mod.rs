@@ -1,9 +1,8 @@
 //! The table of all metrics. Their names, and their order within each group, are those of Java ZooKeeper 3.9.5.
 //!
-//! Java ZooKeeper has more processing stages than zebu, because each request passes through several threads with
-//! queues. If zebu has the same stage, or one that does the same work, the row reports the times of that stage.
-//! Otherwise the row exists only for dashboards that expect it: its value is always 0, and its description gives the
-//! reason.
+//! Java ZooKeeper has more processing stages than zebu, because each request passes through several threads and queues.
+//! Where zebu has an equivalent stage, the row reports that stage's timings. Otherwise, the row exists only for
+//! dashboards that expect it: its value is always 0, and its description explains why.
 //!
 //! Source: `ServerMetrics`, `ZooKeeperServer.registerMetrics`, `LeaderZooKeeperServer.registerMetrics`,
 //! `QuotaMetricsUtils`.
@@ -25,7 +24,7 @@ pub(super) static JAVA: [&[Metric]; 5] = [
     summaries::BY_LABEL,
 ];
 
-/// Metrics that Java ZooKeeper 3.9.5 does not have: those of other releases, and those that only zebu has.
+/// Metrics not in Java ZooKeeper 3.9.5: those from other releases, and zebu's own.
 pub(super) static OTHERS: [&[Metric]; 2] = [own::OTHER_RELEASES, own::ZEBU];
 
 /// Returns all rows.
@@ -99,7 +98,7 @@ pub(super) enum Source {
 }
 
 impl Servers {
-    /// Returns whether this server reports the value now.
+    /// Returns whether this server currently reports the metric.
     pub(super) fn include(self, view: &View<'_>) -> bool {
         let config = &view.shared.config;
         match self {

@@ -10,14 +10,14 @@ use super::{Metric, Number, Source, counter, gauge, row, summary};
 use crate::clock;
 use crate::metrics::view::{Figures, Histogram, View};
 
-/// Creates the row for the number of requests with one operation.
+/// Creates the row that counts the requests of one operation type.
 macro_rules! op {
     ($name:literal, $op:ident, $meaning:literal) => {
         counter($name, Count, $meaning, |view| view.stats.ops.get(OpCode::$op))
     };
 }
 
-/// Metrics of earlier and later releases of Java ZooKeeper that monitoring tools read.
+/// Metrics from other Java ZooKeeper releases that monitoring tools rely on.
 pub(super) static OTHER_RELEASES: &[Metric] = &[
     gauge(
         "followers",

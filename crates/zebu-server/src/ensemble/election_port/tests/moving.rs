@@ -53,7 +53,7 @@ async fn a_port_that_is_taken_at_one_address_is_open_at_the_other() {
     is_open_at(&port, &[&free, &taken]).await;
 }
 
-/// A new configuration exchanges the addresses of two servers on one machine.
+/// A new configuration swaps the addresses of two servers on one machine.
 #[tokio::test]
 async fn two_ports_can_exchange_their_addresses() {
     let [a, b, _] = places();
