@@ -107,7 +107,7 @@ pub(crate) struct Shared {
     pub(crate) disk_room: DiskRoom,
     /// Event queue of the audit log; `None` if the audit log is turned off.
     pub(crate) audit: Option<Arc<AuditLog>>,
-    /// Client errors that were logged recently, and are not logged again for a while.
+    /// Recently logged client errors. Repeats are suppressed for a while.
     pub(crate) client_faults: KnownFaults,
     pub(crate) leader_stats: LeaderStats,
     pub(crate) conns: Mutex<BTreeMap<ConnId, Arc<Conn>>>,
@@ -129,7 +129,7 @@ pub(crate) struct Shared {
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// The committed configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
-    /// The client port that a reconfiguration has requested, until the acceptor takes it over.
+    /// The client port requested by a reconfiguration, held here until the acceptor picks it up.
     pub(crate) new_client_port: NewClientPort,
     /// Addresses of the other servers.
     pub(crate) names: Arc<Names>,
@@ -152,7 +152,7 @@ pub(crate) struct CurrentMembership {
     pub(crate) is_observer: bool,
 }
 
-/// Informs the acceptor which client port a reconfiguration has requested.
+/// Passes the client port requested by a reconfiguration to the acceptor.
 #[derive(Default)]
 pub(crate) struct NewClientPort {
     wanted: Mutex<Option<Listen>>,
@@ -202,7 +202,8 @@ impl Shared {
         let limits = Limits::new(&config.limits, &config.request_throttle);
         let connection_throttle = ConnectionThrottle::new(&config.connection_throttle, hash_seed);
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;
-        // At first, a member of an ensemble is looking for a leader. The four-letter words must show this immediately.
+        // An ensemble member starts out looking for a leader, and the four-letter words must show that state right
+        // away.
         let role = match config.is_distributed() {
             true => ServerRole::Looking,
             false => ServerRole::Standalone,
@@ -254,15 +255,15 @@ impl Shared {
         self.config.is_distributed() && self.config.sessions.local || self.role() == ServerRole::ReadOnly
     }
 
-    /// Returns whether a client has connected to the port that accepts only TLS (`secureClientPort`). `local` is this
-    /// server's address on the connection, or `None` if the client has disconnected.
+    /// Returns whether a client connected to the TLS-only port (`secureClientPort`). `local` is the connection's local
+    /// address, or `None` if the client has disconnected.
     pub(crate) fn is_secure_port(&self, local: Option<SocketAddr>) -> bool {
         let [_, secure] = self.client_addresses.get().copied().unwrap_or_default();
         let (Some(secure), Some(local)) = (secure, local) else {
             return false;
         };
-        // Compare the addresses too: the plain and the secure port can have the same number if each is open on a single
-        // address.
+        // Compare the addresses too: the plain and secure ports can share a port number if they are bound to different
+        // addresses.
         let is_same_host = secure.ip().is_unspecified() || secure.ip().to_canonical() == local.ip().to_canonical();
         secure.port() == local.port() && is_same_host
     }
@@ -327,8 +328,8 @@ impl Shared {
         self.finish(Err(fatal));
     }
 
-    /// Records the reason why the server stops. An error replaces an earlier request to stop, because the server could
-    /// not finish its work.
+    /// Records why the server is stopping. An error overrides an earlier stop request, because the shutdown was not
+    /// clean.
     fn finish(&self, result: Result<(), Fatal>) {
         self.end.send_if_modified(|end| {
             let says_more = match end {
@@ -358,7 +359,7 @@ impl Shared {
         self.node_ended.load(Ordering::Acquire)
     }
 
-    /// Returns whether the server stops because of a fatal error.
+    /// Returns whether the server is stopping because of a fatal error.
     pub(crate) fn has_failed(&self) -> bool {
         self.end.borrow().as_ref().is_some_and(Result::is_err)
     }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use zebu_store::SnapshotFile;
 
-/// Receives the snapshot file, or the reason why there is no file.
+/// Receives the snapshot file, or the reason the snapshot failed.
 pub(crate) type Asker = oneshot::Sender<Result<SnapshotFile, String>>;
 
 /// A request for a snapshot.

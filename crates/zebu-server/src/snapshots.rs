@@ -6,10 +6,10 @@
 //! ZooKeeper considers only `snapCount` and `snapSizeLimitInKb`, so it writes a large tree again and again under load.)
 //! If the log has a small disk of its own, snapshots are taken earlier, so that old log files can be deleted.
 //!
-//! A complete snapshot file never contains transactions that the log lacks. In an ensemble, however, the other servers
-//! can commit transactions before this server's log is durable, and a server with a slow disk may always be behind
-//! under load. A snapshot can therefore begin at any time, but its file gets its name only when the log contains the
-//! last transaction of the snapshot.
+//! A finished snapshot file never contains transactions that are missing from the log. In an ensemble, however, the
+//! other servers can commit transactions before they are durable in this server's log, and under load a slow disk may
+//! never catch up. A snapshot can therefore start at any time, but the file gets its final name only once the
+//! snapshot's last transaction is in the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,19 +33,18 @@ use crate::shared::Shared;
 use crate::snapshot_requests::{Asker, Request};
 use crate::thread::guarded;
 
-/// Amount of node data that is encoded each time the applied state is locked, in bytes. This takes a few hundred
+/// Bytes of node data encoded each time the applied state is locked. Encoding this much takes a few hundred
 /// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 
 /// Maximum size of a small tree, in bytes. Snapshots of small trees are taken as often as `snapCount` allows, because
 /// writing them takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// If the log has a disk of its own, a snapshot is also due when the log has grown by this fraction of the free space.
-/// Log files can be deleted only when there are several later snapshots, so they would fill a small disk if snapshots
-/// were rare.
+/// If the log has its own disk, a snapshot is also due once the log has grown by the free space divided by this value.
+/// A log file can be deleted only after several newer snapshots exist, so with infrequent snapshots the log would fill
+/// a small disk.
 const LOG_SHARE: u64 = 8;
-/// Number of bytes that a node needs in a snapshot besides its path and data: the lengths of both, the id of its ACL,
-/// and its metadata.
+/// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
 
 /// Decides when the next snapshot is due. A separate thread writes it.
@@ -62,7 +61,7 @@ pub(crate) struct Snapshots {
     logged: Zxid,
 }
 
-/// The captured state of a tree that will be written to a snapshot, with the generation number of the tree.
+/// The tree state captured for a snapshot, with the tree's generation number.
 struct Taken {
     capture: Capture,
     generation: u64,
@@ -71,15 +70,15 @@ struct Taken {
     asker: Option<Asker>,
 }
 
-/// Time limit for a requested snapshot to begin. It cannot begin while the server receives the tree of a leader or lacks
-/// its data, or if the server is an observer without a log.
+/// How long a requested snapshot may take to start. A snapshot cannot start while the server is receiving a leader's
+/// tree or is missing its data, or if the server is an observer without a log.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests a snapshot of the current tree. Returns the snapshot file once it is complete and durable.
 ///
 /// # Errors
-/// If the disk fails or has no room, if two other snapshots are still being written, or if the server stops or looks
-/// for a leader in the meantime. The error is a message for the operator.
+/// Fails if the disk is faulty or full, if two other snapshots are still being written, or if the server stops or
+/// starts looking for a leader in the meantime. The error is a message for the operator.
 pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFile, String> {
     let (asker, answer) = oneshot::channel();
     let (begun, has_begun) = oneshot::channel();
@@ -96,7 +95,7 @@ pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFil
         .unwrap_or_else(|_| Err("the server is stopping".to_owned()))
 }
 
-/// Maximum time until a snapshot that waits for the log notices that the server is stopping.
+/// How long a snapshot waiting on the log may take to notice a shutdown.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State that the snapshot thread shares with [`Snapshots`].
@@ -120,7 +119,7 @@ impl Work {
 
     fn abandon(&self) {
         if !self.is_abandoned.swap(true, Ordering::AcqRel) {
-            // The lock ensures that a thread which has read the old value is already waiting for the notification.
+            // Taking the lock ensures that any thread that saw the old value is already waiting for the notification.
             drop(self.logged.lock());
             self.changed.notify_all();
         }
@@ -147,14 +146,12 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// The next snapshot may be due when the server has applied more than this many transactions since its start.
+    /// Threshold for the number of transactions applied since startup. Above it, a snapshot may be due.
     txns: u64,
-    /// The next snapshot may also be due when the server has logged more than this many bytes of transactions since its
-    /// start.
+    /// Threshold for the bytes of transactions logged since startup. Above it, a snapshot may be due.
     log_bytes: u64,
-    /// Total size of the logged transactions at the last snapshot, and how much the log must grow before the next
-    /// snapshot, in percent of the tree's size. `None` after a start, when the size of the log since the last snapshot
-    /// is unknown.
+    /// Total bytes logged as of the last snapshot, and the log growth required for the next snapshot, as a percentage
+    /// of the tree size. `None` after startup, when the log's growth since the last snapshot is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -170,7 +167,7 @@ impl Due {
     }
 }
 
-/// Returns the approximate size in bytes that a snapshot of the tree would have.
+/// Estimates the size of a snapshot of the tree, in bytes.
 pub(crate) fn tree_bytes(tree: &Tree) -> u64 {
     tree.data_bytes() + NODE_BYTES * tree.node_count() as u64
 }
@@ -312,7 +309,7 @@ impl Snapshots {
             Err(error) => {
                 let (std::sync::mpsc::TrySendError::Full(taken) | std::sync::mpsc::TrySendError::Disconnected(taken)) =
                     error;
-                // The capture has only just begun and contains no saved nodes yet, so dropping it is fast.
+                // The capture has just started and holds no saved nodes yet, so it is cheap to drop.
                 drop(tree.end_capture(&taken.capture));
                 false
             }
@@ -370,8 +367,7 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
     }
 }
 
-/// Writes a captured state to a snapshot, and then releases the captured state. Returns `None` if the snapshot was
-/// abandoned.
+/// Writes a captured state to a snapshot, then releases the capture. Returns `None` if the snapshot was abandoned.
 fn write_capture(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotFile>, StoreError> {
     let _working = activity::during(Activity::WriteSnapshot);
     let writing = work.writing.lock();
@@ -453,7 +449,7 @@ pub(crate) fn sections(shared: &Shared, zxid: Zxid, digest: u64) -> Sections {
     }
 }
 
-/// Writes the first snapshot of a starting server, whose tree no other thread uses yet.
+/// Writes the initial snapshot during startup, before any other thread uses the tree.
 ///
 /// # Errors
 /// If the disk fails.
@@ -484,7 +480,7 @@ fn purge(shared: &Shared) {
                 "old snapshots and logs deleted"
             );
         }
-        // Do not stop the server: old files that could not be deleted do no harm.
+        // Keep the server running: leftover old files are harmless.
         Err(error) => tracing::warn!(%error, "old snapshots and logs could not be deleted; the next purge tries again"),
     }
 }

@@ -94,7 +94,7 @@ fn requests_above_the_throttle_wait_for_their_turn() {
     assert_eq!(running.server.shared.stats.requests.throttled.get(), 0);
 }
 
-/// A connection must notice that it can continue, even if this happens at the very moment when it begins to wait.
+/// A connection must not miss its wakeup, even if the wakeup comes just as the connection starts waiting.
 #[test]
 fn no_turn_is_missed() {
     let running = start(throttle_one);
@@ -196,7 +196,7 @@ fn large_requests_share_their_room() {
     running.wait_outstanding(1);
     large.send(op::CREATE, &create("/large", &[0; 600], 0));
     assert_eq!(large.reply(), None, "closed");
-    // Send only the length of the frame, because this is enough for the server to refuse it.
+    // Send only the length prefix, which is enough for the server to reject the frame.
     huge.socket.write_all(&1001u32.to_be_bytes()).unwrap();
     assert_eq!(huge.reply(), None, "closed");
     small.send(op::CREATE, &create("/small", b"", 0));
@@ -252,7 +252,7 @@ impl Running {
     }
 }
 
-/// Latency includes the time for writing the log, even if the node thread writes it.
+/// Latency includes the log write, even when the node thread does the write itself.
 #[test]
 fn latency_goes_up_to_the_answer() {
     let running = start(|_| {});
@@ -308,8 +308,8 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// The node thread cannot wait for a client to read its replies. If it answered requests for long lists, it would have
-/// to close the connection of a client that requests 64 MiB after a write.
+/// The node thread cannot wait for a client to read its replies, so it must not serve large child lists. Otherwise, it
+/// would have to disconnect a client that requests 64 MiB of them after a write.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -375,8 +375,8 @@ fn a_server_ends_although_a_word_waits_for_its_node() {
     running.server.stop();
 }
 
-/// Tests a server that cannot create its next log file. The server needs this file for the first transaction after the
-/// one that creates the session.
+/// Tests a server that cannot create its next log file. The file is needed for the first transaction after the session
+/// is created.
 fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     let running = start(|config| config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1));
     let mut client = Client::new(running.address, 30_000);
@@ -385,7 +385,7 @@ fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     running.wait_outstanding(1);
     std::fs::remove_dir_all(running.dir.path()).unwrap();
     if leave_it_to_the_log_thread {
-        // If more events are queued, the node thread does not write the log itself, but leaves this to the log thread.
+        // If more events are queued, the node thread leaves the log write to the log thread.
         let shared = running.server.shared.clone();
         let more = NodeEvent::Inspect(Box::new(move |_| {
             shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));

@@ -14,7 +14,7 @@ pub enum StartError {
     /// The data directory could not be opened, or its files are damaged.
     #[error("{0}")]
     Store(#[from] StoreError),
-    /// A port for clients or metrics cannot be opened.
+    /// A client or metrics port cannot be opened.
     #[error("cannot listen on {address}: {source}; if another program uses this port, stop it, or set another port")]
     Bind {
         /// Address of the port.

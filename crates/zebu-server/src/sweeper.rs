@@ -23,17 +23,16 @@ mod replaced;
 enum Fault {
     /// The client does not read its replies, and memory is short.
     Stalled,
-    /// The client neither completes its request nor reads its replies, and requests of other clients wait for the memory
-    /// of this request.
+    /// The client is neither finishing its request nor reading its replies, and other clients are waiting for the
+    /// memory that the request holds.
     Unfinished,
-    /// The client has no session, and the time limit for getting one has passed.
+    /// The client did not establish a session in time.
     NoSession,
     /// Nothing has arrived from the client for longer than its session's timeout.
     Silent,
 }
 
-/// Periodically closes connections whose clients do not behave as they should, and starts the removal of watches that
-/// belong to closed connections.
+/// Periodically closes the connections of misbehaving clients, and starts removing the watches of closed connections.
 pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
     let _guard = PanicGuard::new(&shared);
     let mut end = shared.end();
@@ -59,16 +58,16 @@ pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
     }
 }
 
-/// Closes the connections whose clients do not behave as they should. If memory is short, closes no more connections
-/// than necessary, beginning with those that use the most memory.
+/// Closes the connections of misbehaving clients. When memory is low, closes only as many as necessary, starting with
+/// those that use the most memory.
 fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(SocketAddr, Fault)> {
     let judge = Judge {
         now,
         is_tight: shared.limits.is_tight(),
         is_crowded: shared.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
-        // Only followers and observers close silent connections, because on other servers the session itself expires.
-        // After a pause of the process, close none, because the clients' messages may still be waiting in the sockets.
+        // Only followers and observers close silent connections; on other servers the session itself expires. Skip this
+        // right after a process pause, because client messages may still be waiting in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
             && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
@@ -110,7 +109,7 @@ struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.
     is_tight: bool,
-    /// Whether large requests wait until others have arrived completely.
+    /// Whether large requests are waiting for other requests to finish arriving.
     is_crowded: bool,
     /// Time limit for a client to request a session, in milliseconds. Also the interval at which silent connections are
     /// checked.
@@ -127,14 +126,14 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // Count the client as alive. The server does not read its pings while the client has many replies to read, or
-        // while its next request or reply has to wait for memory.
+        // Treat the client as alive: the server does not read its pings while it has a backlog of replies, or while its
+        // next request or reply is waiting for memory.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);
         }
         let is_silent = || {
-            // The client may have continued its session on another server, without closing this connection.
+            // The client may have resumed its session on another server without closing this connection.
             bucket_end(session.deadline(), self.interval_ms) < self.now && conn.in_flight.load(Ordering::Acquire) == 0
         };
         if self.closes_silent && is_silent() {
@@ -281,7 +280,7 @@ mod tests {
         }
         let mut client = Client::new(address, 30_000);
         std::thread::scope(|threads| {
-            // The sockets may not have enough room for the request until the server reads it.
+            // The request may not fit in the socket buffers, so sending can block until the server reads.
             let creating = threads.spawn(|| client.create("/large", &[0; LEN / 2], 0));
             until("the request waits", || frames.wanted() > 0);
             until("a request is closed", || {

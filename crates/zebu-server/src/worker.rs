@@ -43,8 +43,8 @@ pub(crate) fn start(
     let workers = Arc::new(InTurn::new(senders));
     let mut threads = Vec::new();
     let mut acceptors = Vec::new();
-    // Count the connections to `secureClientPort` separately, so that clients on one port do not use up the limit of
-    // the other port. Connections of the console count as connections to `clientPort`.
+    // Count connections to `secureClientPort` separately, so that clients on one port do not use up the other port's
+    // limit. Console connections count toward `clientPort`.
     let admission = Admission::default();
     console.set_entrance(Entrance {
         workers: workers.clone(),
@@ -143,7 +143,7 @@ fn serving(
     guarded(shared, name, move || LocalSet::new().block_on(&runtime, work))
 }
 
-/// Serves the connections that a thread receives, until the server stops.
+/// Serves the connections handed to this thread until the server stops.
 async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
     let mut end = shared.end();
     let serving = async {

@@ -15,20 +15,20 @@ pub enum Bug {
     EpochNotSaved,
     /// ZOOKEEPER-3023, 3911, 4646: `NEWLEADER` is acknowledged before the history is durable.
     HistoryAckedBeforeDurable,
-    /// ZOOKEEPER-4685: followers acknowledge the transactions of the history one by one, before they acknowledge the
-    /// whole history. The leader mistakes the first of these acknowledgements for that of `NEWLEADER`.
+    /// ZOOKEEPER-4685: followers acknowledge each transaction of the history before acknowledging the history as a
+    /// whole. The leader mistakes the first of these for the `NEWLEADER` acknowledgement.
     FirstAckIsTheHistorys,
     /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
-    /// `UPTODATE`. Java leaders send commits at that time; the simulated leaders do so in every second run.
+    /// `UPTODATE`. Java leaders send commits in that window; simulated leaders do so in every other run.
     CommitBehindNewLeader,
     /// ZOOKEEPER-4643: `currentEpoch` is saved before the history.
     EpochBeforeHistory,
     /// ZOOKEEPER-4837: a server keeps a snapshot although it contains transactions that were truncated from the log.
     SnapshotSurvivesTruncation,
-    /// When a log is truncated after a zxid that it does not contain, the first record after that zxid is kept.
+    /// Truncating a log to a zxid that it does not contain wrongly keeps the first record after that zxid.
     FirstRecordSurvivesTruncation,
-    /// A leader orders a learner to truncate its log to a transaction that the log may lack, for example because the
-    /// learner has received it in a snapshot. A Java learner then keeps a transaction that was never committed.
+    /// A leader orders a learner to truncate to a transaction that may not be in the learner's log, for example because
+    /// it arrived in a snapshot. A Java learner then keeps a transaction that was never committed.
     TruncatesAnywhere,
     /// ZOOKEEPER-5094: after an interrupted synchronization, a server treats the transactions received so far as its
     /// history, although they are only in memory.
@@ -38,17 +38,17 @@ pub enum Bug {
     RegisteredLate,
     /// ZOOKEEPER-3642, 2872: a server treats a leader's snapshot as its history before the snapshot is on disk.
     SnapshotNotDurable,
-    /// ZOOKEEPER-4925: a new leader does not send learners the transactions that it received during its own
-    /// synchronization with an earlier leader.
+    /// ZOOKEEPER-4925: a new leader fails to send learners the transactions it received while synchronizing with an
+    /// earlier leader.
     HoleInCommittedLog,
-    /// ZOOKEEPER-2846: a server keeps its older log when it installs a leader's snapshot. Later, it sends learners
-    /// transactions from that log, although those between the end of the log and the snapshot are missing.
+    /// ZOOKEEPER-2846: a server keeps its old log when it installs a leader's snapshot. Later, it sends learners
+    /// transactions from that log, despite the gap between the log and the snapshot.
     HoleInLogOnDisk,
     /// ZOOKEEPER-3104: `NEWLEADER` is sent before the tree.
     NewLeaderBeforeTree,
     /// ZOOKEEPER-1277, 2789, 4883: a leader does not check whether the zxid counter overflows.
     CounterRunsOn,
-    /// ZOOKEEPER-1675, 2136, 3600: a leader answers a sync without confirming that it still leads.
+    /// ZOOKEEPER-1675, 2136, 3600: a leader answers a sync without confirming that it is still the leader.
     SyncUnconfirmed,
     /// ZOOKEEPER-2307, 2354, 4269: `currentEpoch` is saved before `acceptedEpoch`.
     EpochFilesSwapped,
@@ -73,34 +73,34 @@ pub enum Bug {
     ClientsNotHeardOf,
     /// A leader lets a client resume its session on another server before the client's earlier requests are complete.
     RevalidatedEarly,
-    /// The reads of a client that has reconnected do not wait for its earlier writes.
+    /// After a client reconnects, its reads do not wait for its earlier writes.
     EarlierWritesOvertaken,
     /// A server does not save the last proposed configuration of the ensemble. After a restart, it knows only the
     /// committed one.
     LastSeenForgotten,
-    /// A server is interrupted while it replaces its files with a leader's tree. It completes the replacement at a
-    /// later start, although another implementation has used the directory since then.
+    /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement on a later
+    /// start, even though another implementation has used the directory in between.
     InstallCompletedLate,
-    /// ZOOKEEPER-4643: a learner saves the leader's epoch in the file that Java reads, before it has the leader's
-    /// history. A Java server that starts with these files claims to have the history of that epoch.
+    /// ZOOKEEPER-4643: before a learner has the leader's history, it saves the leader's epoch in the file that Java
+    /// reads. A Java server started on these files then claims to have that epoch's history.
     EpochClaimedEarly,
     /// A server saves a leader's tree under a file name that only zebu recognizes.
     SnapshotOfOneProgram,
     /// ZOOKEEPER-4026: a create in a multi is logged as a create2, which servers of older releases skip.
     CreateSkippedInMulti,
-    /// When a learner applies a transaction with a different result than its leader, it does not detect the difference.
+    /// A learner fails to notice that applying a transaction gave it a different result than the leader got.
     DivergenceUnnoticed,
     /// The newest log file was deleted, and the server does not detect this when it starts.
     LostLogUnnoticed,
-    /// A learner wakes up again and again although it has nothing to do. This keeps a CPU core busy.
+    /// A learner keeps waking up with nothing to do, which ties up a CPU core.
     NeverRests,
     /// A leader writes its log in its main loop, so all servers have to wait for the leader's disk.
     LeaderWaitsForItsDisk,
     /// An observer without a log becomes a voter, and votes or leads with a history that is only in memory.
     MemoryVouchedFor,
-    /// An observer without a log becomes a voter, and continues its log after a gap.
+    /// An observer without a log becomes a voter and resumes logging, leaving a gap in the log.
     LogContinuedAfterGap,
-    /// A leader that hands over its leadership closes its connections before it has sent the last commits.
+    /// A leader handing over leadership closes its connections before sending the last commits.
     LinksEndedUnflushed,
     /// A leader disconnects a learner that needs longer than `initLimit` to receive a tree.
     TransfersIgnored,
@@ -108,7 +108,7 @@ pub enum Bug {
     LostListKept,
     /// A follower forwards a late write from an observer after the client has moved to another server.
     LateWritePassedOn,
-    /// After a pause, a server considers other servers silent before it has read the messages that they sent during the
+    /// After a pause, a server declares other servers silent without first reading the messages they sent during the
     /// pause.
     PauseJudged,
     /// A leader accepts writes although its disk is nearly full.

@@ -26,8 +26,7 @@ pub(crate) struct Wrong {
     pub(crate) failed_over: Option<Proposal>,
     /// An accepted epoch whose write is delayed until the current epoch has been saved ([`Bug::EpochFilesSwapped`]).
     accepted: Option<Epoch>,
-    /// The transaction that this server considers the end of its history, although its log on disk may contain later
-    /// ones.
+    /// The transaction this server takes to be the end of its history, although the log on disk may go further.
     truncated: Option<Zxid>,
     /// Whether the disk has ever been nearly full while this process was running.
     pub(crate) was_low: bool,
@@ -159,10 +158,10 @@ impl Machine {
         let is_ahead = self.logged < received.zxid && self.is_trusted;
         match self.bug {
             Some(Bug::SnapshotNotDurable) => Ok(()),
-            // Injected fault: when a server receives a tree that is newer than its log, it keeps the log. The
-            // transactions between the end of the log and the tree are then missing.
+            // Injected fault: a server keeps its log when it receives a newer tree, leaving a gap between the end of
+            // the log and the tree.
             Some(Bug::HoleInLogOnDisk) if is_ahead => write_snapshot(&self.store, received),
-            // A Java server keeps its old log if the log ends before the last transaction in the received tree.
+            // A Java server keeps its old log if the received tree is ahead of it.
             _ if self.is_java && is_ahead => {
                 write_snapshot(&self.store, received)?;
                 let epoch = received.zxid.epoch();

@@ -1,4 +1,4 @@
-//! Simulates the start of a Java server on the disk of a simulated server.
+//! Simulates starting a Java server from a simulated server's disk.
 
 use std::path::{Path, PathBuf};
 

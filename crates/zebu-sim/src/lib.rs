@@ -23,10 +23,9 @@
 //! * I10: a configuration of the ensemble takes effect only with quorums of both the old and the new configuration.
 //! * I11: the state on disk equals the state in memory.
 //! * I12: a Java server would load the same state from the files.
-//! * I13: a leader accepts writes if and only if its disk has room. A server without room leads only if no other server
-//!   can.
-//! * I14: what a client reads after it has reconnected includes the writes that it sent before, unless they never take
-//!   effect.
+//! * I13: a leader accepts writes if and only if its disk has room. A server that is low on disk space leads only if no
+//!   other server can.
+//! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -59,9 +58,9 @@ pub struct Plan {
     pub observers: usize,
     /// Number of additional servers, which are not members of the ensemble at first but may join it.
     pub strangers: usize,
-    /// Maximum time between two membership changes, in virtual milliseconds; `None` for a fixed membership.
+    /// Maximum time between membership changes, in virtual milliseconds; `None` for a fixed membership.
     pub change_ms_max: Option<u64>,
-    /// Weights of the voters by group, in the order of the voters. Empty if there are no groups.
+    /// Voter weights for each group, in voter order. Empty if there are no groups.
     pub groups: &'static [&'static [u64]],
     /// Number of clients.
     pub clients: usize,
@@ -69,27 +68,26 @@ pub struct Plan {
     pub has_local_sessions: bool,
     /// Whether servers without a leader serve read-only clients (`readonlymode.enabled`).
     pub is_read_only: bool,
-    /// Whether observers learn from followers (`observerMasterPort`).
+    /// Whether observers get their transactions from followers (`observerMasterPort`).
     pub has_observer_masters: bool,
     /// Whether observers write a log and snapshots (`syncEnabled`).
     pub observers_write_log: bool,
     /// Enables three kinds of faults: servers switch between zebu and Java at restarts, are interrupted while they
     /// install a leader's tree, and lose log files.
     pub is_mixed: bool,
-    /// Time during which faults are injected, in virtual milliseconds.
+    /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,
-    /// Maximum time between two faults, in virtual milliseconds.
+    /// Maximum time between faults, in virtual milliseconds.
     pub fault_ms_max: u64,
     /// Maximum time until more disks become nearly full, in virtual milliseconds. `None` if all disks always have room.
     pub low_disk_ms_max: Option<u64>,
-    /// Maximum total size of the transactions that may wait for a server's disk while other servers commit them, in
-    /// bytes.
+    /// How far a server's disk may lag while other servers commit transactions, in bytes of unlogged transactions.
     pub unlogged_bytes_max: usize,
-    /// Value of the zxid counter at which an epoch is full. `None` for the real limit.
+    /// Value of the zxid counter at which an epoch is exhausted. `None` uses the real limit.
     pub counter_end: Option<u32>,
-    /// Maximum time that it takes to send one chunk of a tree, in virtual milliseconds.
+    /// Maximum time to send one chunk of a tree, in virtual milliseconds.
     pub piece_ms_max: u64,
-    /// Maximum time between two client requests, in virtual milliseconds.
+    /// Maximum time between client requests, in virtual milliseconds.
     pub request_ms_max: u64,
     /// A fault to inject into the servers, to verify that the simulator detects it.
     pub bug: Option<Bug>,
@@ -343,8 +341,7 @@ pub struct Report {
     pub installs: u64,
     /// Number of snapshots that servers took of their own trees, not counting those received from a leader.
     pub own_snapshots: u64,
-    /// Number of times that a leader handed over its leadership, for example because an operator stopped it or because
-    /// the zxid counter had reached its end.
+    /// Number of leadership handovers, for example because an operator stopped the leader or the zxid counter ran out.
     pub hand_overs: u64,
     /// Number of times that a server stopped because its disk had failed or was full.
     pub disk_failures: u64,
@@ -370,13 +367,13 @@ pub struct Report {
     pub events: u64,
     /// Time from the end of the faults until all servers served clients, in virtual milliseconds.
     pub recovery_ms: u64,
-    /// Time from when some disks became nearly full until a server with room on its disk was the leader, in virtual
+    /// Time it took for a server with free disk space to become leader after some disks became nearly full, in virtual
     /// milliseconds.
     pub way_ms: u64,
 }
 
 impl Report {
-    /// Adds the counts of another run, and keeps the longer times.
+    /// Adds another run's counts to this report. For durations, keeps the maximum.
     pub fn add(&mut self, other: &Self) {
         self.starts += other.starts;
         self.epochs += other.epochs;

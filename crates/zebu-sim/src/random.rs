@@ -30,7 +30,7 @@ impl Random {
         low + self.below(high - low + 1)
     }
 
-    /// Returns `true` in one of `one_in` calls on average. Never returns `true` if `one_in` is 0.
+    /// Returns `true` with probability 1/`one_in`, or never if `one_in` is 0.
     pub const fn once_in(&mut self, one_in: u64) -> bool {
         one_in != 0 && self.below(one_in) == 0
     }

@@ -31,10 +31,10 @@ pub(crate) struct Process {
     pub(crate) machine: Machine,
     /// Whether the member has input that it has not processed yet.
     pub(crate) is_turn_due: bool,
-    /// Number of consecutive turns after which another turn was due immediately. A high number means that the server is
-    /// in a busy loop.
+    /// Number of consecutive turns that were immediately followed by another. A high count means that the server is in
+    /// a busy loop.
     pub(crate) restless_turns: u32,
-    /// Deadline for waiting for other servers during a shutdown. Set when an operator stops the process.
+    /// When to stop waiting for other servers during shutdown. Set when an operator stops the process.
     pub(crate) ends_by: Option<u64>,
 }
 
@@ -51,8 +51,7 @@ pub(crate) struct Setup {
     pub(crate) is_java: bool,
     /// Whether to inject frequent power failures while the server installs or logs a leader's history.
     pub(crate) is_interrupted: bool,
-    /// Whether the server acknowledges the transactions of a history one by one, before it acknowledges the whole
-    /// history.
+    /// Whether the server acknowledges each transaction of a history before acknowledging the history as a whole.
     pub(crate) acknowledges_early: bool,
     /// A tree that replaces the files on disk before the server starts ([`Bug::InstallCompletedLate`]).
     pub(crate) interrupted: Option<Dump>,

@@ -1,4 +1,4 @@
-//! The server's end of client connections, and the output that is sent on them.
+//! The server side of client connections, and the output sent on them.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::ops::DerefMut;

@@ -152,10 +152,9 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
     campaign("low-disks-of-five", 10);
 }
 
-/// These seeds failed in earlier campaigns. In the first run, a leader learned late that a quorum had stored the
-/// leader's history. In the next two, a leader completed a membership change after which it was no longer allowed to
-/// lead. In the last one, a follower mistook the answer about a client's earlier connection for the answer about the
-/// current one.
+/// These seeds failed in earlier campaigns. With the first, a leader learned late that a quorum had stored its history.
+/// With the next two, a leader completed a membership change that left it ineligible to lead. With the last, a follower
+/// applied an answer about a client's earlier connection to the current connection.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [

@@ -1,5 +1,5 @@
-//! Copies the contents of a data directory into another one, with a chosen compression. Use this to check manually that
-//! Java's tools can read the files of the store.
+//! Copies one data directory into another, using the chosen compression. Use this to check manually that Java's tools
+//! can read the store's files.
 //!
 //! Run `cargo run -p zebu-store --example rewrite -- FROM TO none|gz|snappy`. Then run, for example, `java -cp
 //! '/usr/share/java/*' org.apache.zookeeper.server.SnapshotFormatter TO/version-2/snapshot.1e`.
@@ -13,7 +13,7 @@ use zebu_proto::txn::TxnRecord;
 use zebu_proto::{AclList, SessionId, Value, Zxid};
 use zebu_store::{Compression, RealDisk, RecoverySink, Sections, SinkError, SnapshotDigest, Store, StoreOptions};
 
-/// Contents of the old snapshot, encoded for the new snapshot, and the transactions that follow.
+/// The old snapshot's contents, re-encoded for the new snapshot, and the transactions that follow.
 #[derive(Default)]
 struct Copy {
     sessions: (i32, Vec<u8>),

@@ -1,8 +1,8 @@
 //! Finds slow writes and syncs, and logs how long each of their stages took. If a collector is configured, also exports
 //! the stages as OpenTelemetry spans.
 //!
-//! The node thread reads the clock only once for each batch of events, log entries or replies, so measuring costs
-//! almost nothing. The recorded times are therefore the same for all requests in a batch.
+//! The node thread reads the clock only once per batch of events, log entries or replies, so measuring costs almost
+//! nothing. All requests in a batch therefore share the same timestamps.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::config::Config;
 
 mod spans;
 
-/// Maximum number of slow requests that are logged in each interval. If there are more, only their number is logged.
+/// Maximum number of slow requests logged per interval. Beyond that, only a count is logged.
 const LINES_MAX: u64 = 10;
 const INTERVAL_MS: u64 = 10_000;
 /// Maximum length of a logged path, in characters. Longer paths are shortened.
@@ -25,16 +25,16 @@ const PATH_CHARS_MAX: usize = 200;
 
 /// Measures the stages of requests, and reports slow requests.
 pub(crate) struct SlowRequests {
-    /// Minimum latency of a slow request, in milliseconds. `u64::MAX` if slow requests are not logged.
+    /// Latency at which a request counts as slow, in milliseconds. `u64::MAX` if slow requests are not logged.
     threshold_ms: u64,
     exporter: Option<Exporter>,
-    /// One out of this many writes is exported even if it is not slow.
+    /// Sampling rate: every nth write is exported even if it is not slow.
     sample_rate: u64,
-    /// Number of writes until the next one that is exported regardless of its latency.
+    /// Number of writes remaining until the next sample, which is exported regardless of its latency.
     until_sample: u64,
-    /// Times at which this server prepared transactions, or received them from the leader.
+    /// When this server prepared each transaction or received it from the leader.
     prepared: Marks,
-    /// Times at which transactions became durable in this server's log.
+    /// When each transaction became durable in this server's log.
     logged: Marks,
     /// The last applied transaction.
     applied: Zxid,
@@ -44,7 +44,7 @@ pub(crate) struct SlowRequests {
     count: u64,
 }
 
-/// Times at which transactions reached a certain stage. They reach it in order, so only the last transaction in each
+/// Timestamps of when transactions reached a given stage. Transactions arrive in order, so only the last one in each
 /// millisecond is stored.
 #[derive(Default)]
 struct Marks(VecDeque<(Zxid, Millis)>);
@@ -71,7 +71,7 @@ impl Marks {
     }
 }
 
-/// A request that is reported after its reply has been sent.
+/// A request to report once its reply has been sent.
 struct Found {
     request: Observed,
     stages: Stages,
@@ -87,7 +87,7 @@ struct Observed {
     peer: SocketAddr,
 }
 
-/// Times at which a request reached each stage, in ascending order.
+/// When a request reached each stage. The timestamps are in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stages {
     received: Millis,
@@ -138,9 +138,9 @@ impl SlowRequests {
         self.applied = zxid;
     }
 
-    /// Notes an answered request for the next report, if it is slow or selected for export. `client` returns its session
-    /// and the client's address. `txn` is the transaction of a write. `now` is the time at which this server began to
-    /// apply the current batch.
+    /// Queues an answered request for the next report if it is slow or sampled for export. `client` returns the session
+    /// and the client's address. For a write, `txn` is its transaction. `now` is when this server began applying the
+    /// current batch.
     pub(crate) fn observe(
         &mut self,
         client: impl FnOnce() -> (SessionId, SocketAddr),
@@ -201,7 +201,7 @@ impl SlowRequests {
     fn stages(&self, answered: &Answered, is_write: bool, now: Millis) -> Stages {
         let taken = answered.taken.max(answered.received).min(now);
         let time_of = |marks: &Marks| marks.time_of(answered.zxid).filter(|_| is_write);
-        // A sync has no transaction, so its remaining time counts as waiting for the quorum.
+        // A sync has no transaction, so the rest of its latency counts as waiting for the quorum.
         let prepared = time_of(&self.prepared).map_or(taken, |time| time.clamp(taken, now));
         // The transaction may not be in this server's log yet, if a quorum of other servers committed it earlier.
         let logged = time_of(&self.logged).map_or(prepared, |time| time.clamp(prepared, now));
@@ -220,8 +220,8 @@ impl SlowRequests {
         !self.found.is_empty()
     }
 
-    /// Logs and exports the requests that [`SlowRequests::observe`] has collected. Their replies were written to the
-    /// sockets between the times `applied` and `replied`.
+    /// Logs and exports the requests collected by [`SlowRequests::observe`]. Their replies were written to the sockets
+    /// between the timestamps `applied` and `replied`.
     #[cold]
     pub(crate) fn report(&mut self, applied: Millis, replied: Now) {
         for Found {
@@ -273,13 +273,13 @@ impl SlowRequests {
         }
     }
 
-    /// Deletes the times of transactions that have been applied.
+    /// Discards the timestamps of applied transactions.
     pub(crate) fn forget_applied(&mut self) {
         self.prepared.forget(self.applied);
         self.logged.forget(self.applied);
     }
 
-    /// Deletes the times of all transactions, because a new leader may make this server roll some of them back.
+    /// Discards all timestamps, because a new leader may make this server roll back some transactions.
     pub(crate) fn forget(&mut self) {
         self.prepared = Marks::default();
         self.logged = Marks::default();

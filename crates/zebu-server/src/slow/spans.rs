@@ -25,23 +25,23 @@ use crate::random::{Random, random_seed};
 
 /// Maximum number of requests in the exporter's queue.
 const WAITING_MAX: usize = 1024;
-/// How long the exporter collects requests before it sends them together.
+/// How long the exporter collects requests before sending them as a batch.
 const COLLECT: Duration = Duration::from_secs(1);
 /// Time limit for sending one message to the collector. The limit also applies while the server stops.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum interval between two log lines about lost spans.
+/// Minimum interval between log messages about lost spans.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A request whose reply has been written to the socket.
 pub(super) struct Traced {
     pub(super) request: Observed,
-    /// Time at which the request was received, on the wall clock.
+    /// Wall-clock time at which the request was received.
     pub(super) received: WallMillis,
     /// Name and duration in milliseconds of each stage, in order.
     pub(super) stages: [(&'static str, u64); 6],
 }
 
-/// The thread that sends spans. Dropping the value sends the remaining spans and stops the thread.
+/// Handle to the thread that sends spans. Dropping it sends the remaining spans and stops the thread.
 pub(super) struct Exporter {
     requests: Option<SyncSender<Traced>>,
     lost: Arc<AtomicU64>,
@@ -174,7 +174,7 @@ fn message(spans: &[Value]) -> Value {
 fn add_spans(request: &Traced, random: &mut Random, spans: &mut Vec<Value>) {
     const SERVER: u8 = 2;
     const INTERNAL: u8 = 1;
-    // OpenTelemetry does not allow ids that consist only of zeros.
+    // OpenTelemetry does not allow all-zero ids.
     let mut id = || format!("{:016x}", 1 + random.below(u64::MAX));
     let (trace, parent) = (id() + &id(), id());
     let begin = u64::try_from(request.received.0).unwrap_or(0);

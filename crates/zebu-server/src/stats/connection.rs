@@ -15,7 +15,7 @@ pub(crate) struct ConnStats {
     pub(crate) last_latency_ms: u64,
     /// Operation code of the last answered request, as the client sent it; `None` if the request was refused.
     pub(crate) last_op: Option<i32>,
-    /// The last non-negative request number (cxid) received. 0 before the first one, and −1 after a reset.
+    /// The last non-negative request id (cxid) received. 0 before the first request, and −1 after a reset.
     pub(crate) last_cxid: i64,
     /// The zxid of the last reply. 0 before the first reply, and −1 after a reset.
     pub(crate) last_zxid: i64,

@@ -1,4 +1,4 @@
-//! Measurements of the packets that wait to be sent to learners.
+//! Metrics for the queues of packets waiting to be sent to learners.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ const LEARNERS_MAX: usize = 64;
 pub(crate) struct LearnerQueue {
     /// Number of packets left in the queue after each write to the learner's socket.
     pub(crate) waiting: Distribution,
-    /// Time that a packet waits in the queue, in milliseconds. Only a sample of the packets is measured.
+    /// How long a packet waits in the queue, in milliseconds. Only a sample of packets is measured.
     pub(crate) wait_ms: Distribution,
 }
 

@@ -1,4 +1,4 @@
-//! Counters and measurements of a running server. The module `metrics` defines the names under which they are reported.
+//! Counters and measurements of a running server. The `metrics` module defines the names they are reported under.
 //!
 //! Counters are relaxed atomics. Threads do not update them for each request: [`Run`], [`Replies`] and `NodeTimes`
 //! collect the values from several requests, and then add them in one step.
@@ -49,7 +49,7 @@ pub(crate) struct ServerStats {
     pub(crate) requests: RequestCounts,
     /// Number of sessions that expired.
     pub(crate) sessions_expired: Counter,
-    /// Time to write each snapshot, in milliseconds. During this time, the server continues to answer requests.
+    /// Time taken to write each snapshot, in milliseconds. The server keeps answering requests meanwhile.
     pub(crate) snapshot_ms: Distribution,
     pub(crate) log: LogCounts,
     pub(crate) node: NodeCounts,
@@ -60,7 +60,7 @@ pub(crate) struct ServerStats {
     /// Sizes of reads and writes by top-level node.
     pub(crate) reads: Namespaces,
     pub(crate) writes: Namespaces,
-    /// Numbers of writes rejected by hard quotas. The tree updates these counters through a callback in its settings.
+    /// Counts of writes rejected by hard quotas. The tree updates them through a callback in its settings.
     pub(crate) quota_refusals: Arc<QuotaRefusals>,
     /// Number of errors that stopped the server.
     pub(crate) fatal_errors: Counter,
@@ -89,7 +89,7 @@ pub(crate) struct ConnectionCounts {
     pub(crate) dropped: Counter,
     /// Number of connections closed because they did not request a session in time.
     pub(crate) sessionless_expired: Counter,
-    /// Number of tokens missing from the bucket of the connection throttle, measured at each accepted handshake.
+    /// Token deficit of the connection throttle's bucket, sampled at each accepted handshake.
     pub(crate) token_deficit: Distribution,
 }
 
@@ -109,21 +109,21 @@ impl ConnectionCounts {
 pub(crate) struct RequestCounts {
     /// Number of failed authentications: TLS handshakes, wrong passwords, unknown schemes.
     pub(crate) auth_failed: Counter,
-    /// Numbers of authentications with the scheme `ensemble`: with the right ensemble name, with a wrong one, and
-    /// without a name.
+    /// Counts of authentication attempts with the `ensemble` scheme: with the right ensemble name, with a wrong name,
+    /// and with no name.
     pub(crate) ensemble_names_matched: Counter,
     pub(crate) ensemble_names_refused: Counter,
     pub(crate) ensemble_names_skipped: Counter,
     /// Number of times a connection had to wait because too many requests were in flight.
     pub(crate) throttle_waits: Counter,
-    /// Duration of each wait that was caused by too many requests in flight, in milliseconds.
+    /// How long each wait lasted when too many requests were in flight, in milliseconds.
     pub(crate) throttled_ms: Distribution,
     /// Number of requests refused because they had waited too long.
     pub(crate) throttled: Counter,
     /// Number of requests dropped because they had waited longer than their session's timeout.
     pub(crate) stale_dropped: Counter,
-    /// Number of requests whose connection was closed before the reply. `unanswered` counts the writes that are known
-    /// to have been applied nevertheless, and `abandoned` all other requests.
+    /// Number of requests whose connection closed before the reply was sent. `unanswered` counts writes known to have
+    /// been applied anyway; `abandoned` counts the rest.
     pub(crate) abandoned: Counter,
     pub(crate) unanswered: Counter,
     /// Number of large requests refused because there was not enough memory.
@@ -144,48 +144,47 @@ pub(crate) struct LogCounts {
 /// Measurements of the node thread.
 #[derive(Default)]
 pub(crate) struct NodeCounts {
-    /// Duration of each step of the node thread, in microseconds. Time spent waiting for the disk does not count. The
-    /// node thread answers no client during a step.
+    /// Duration of each step of the node thread, in microseconds, excluding disk waits. The node thread cannot answer
+    /// clients during a step.
     pub(crate) step_us: Distribution,
-    /// Time that requests wait in the queue of the node thread, in milliseconds.
+    /// How long requests wait in the node thread's queue, in milliseconds.
     pub(crate) queue_ms: Distribution,
     /// Number of requests that the node thread takes from its queue in one step.
     pub(crate) taken: Distribution,
     /// Number of transactions that the server applies in one batch.
     pub(crate) applied: Distribution,
-    /// Time that the node thread waits for reads to finish before it can apply changes, in microseconds.
+    /// How long the node thread waits for reads to finish before it can apply changes, in microseconds.
     pub(crate) readers_us: Distribution,
     /// Latency of reads that have to wait for an earlier request from the same client, in milliseconds.
     pub(crate) waiting_read_ms: Distribution,
-    /// Length of each pause in which this process did not run although it had work to do, in milliseconds.
+    /// Duration of each pause in which the process had work to do but did not run, in milliseconds.
     pub(crate) pause_ms: Distribution,
 }
 
-/// Times that transactions take from one stage to another, in milliseconds. If another server is the leader, times that
-/// begin with the preparation of a transaction depend on the clocks of both servers.
+/// Transaction latencies between stages, in milliseconds. If another server is the leader, latencies measured from a
+/// transaction's preparation depend on both servers' clocks.
 #[derive(Default)]
 pub(crate) struct TxnTimes {
-    /// Time from preparing a transaction on this server, or receiving it, until its flush to disk begins.
+    /// Time from when this server prepares or receives a transaction until its flush to disk starts.
     pub(crate) log_wait: Distribution,
-    /// Time from preparing a transaction on this server, or receiving it, until its flush to disk is complete.
+    /// Time from when this server prepares or receives a transaction until it is flushed to disk.
     pub(crate) logged: Distribution,
-    /// Time from the preparation of a transaction by the leader until its flush to disk on this server is complete.
+    /// Time from when the leader prepares a transaction until this server has flushed it to disk.
     pub(crate) acknowledged: Distribution,
-    /// Time from the preparation of a transaction by the leader until this follower receives it.
+    /// Time from when the leader prepares a transaction until this follower receives it.
     pub(crate) proposed: Distribution,
-    /// Time from the preparation of a transaction by this leader until a quorum has acknowledged it.
+    /// Time from when this leader prepares a transaction until a quorum has acknowledged it.
     pub(crate) agreed: Distribution,
-    /// Time from the preparation of a transaction by the leader until this learner receives the commit.
+    /// Time from when the leader prepares a transaction until this learner receives the commit.
     pub(crate) committed: Distribution,
-    /// Time from the preparation of a transaction, by the leader or by this server, until this server has applied it to
-    /// its tree.
+    /// Time from when the leader or this server prepares a transaction until it is applied to this server's tree.
     pub(crate) applied: Distribution,
 }
 
 /// Counters of a server's work in its ensemble.
 #[derive(Default)]
 pub(crate) struct EnsembleCounts {
-    /// Number of times that this server began to look for a leader.
+    /// Number of times this server started looking for a leader.
     pub(crate) lookings: Counter,
     /// Duration of each election, in milliseconds.
     pub(crate) election_ms: Distribution,
@@ -200,43 +199,43 @@ pub(crate) struct EnsembleCounts {
     /// sending the whole tree (`snapshots`).
     pub(crate) diffs: Counter,
     pub(crate) snapshots: Counter,
-    /// Number of learners that are being synchronized in each of these two ways, measured whenever a synchronization
-    /// begins or ends.
+    /// Number of concurrent learner synchronizations of each kind (diff or snapshot), sampled whenever one starts or
+    /// ends.
     pub(crate) diffs_in_flight: Distribution,
     pub(crate) snapshots_in_flight: Distribution,
-    /// Time that this follower needs to send committed transactions to its observers, in microseconds.
+    /// How long this follower takes to send committed transactions to its observers, in microseconds.
     pub(crate) relay_us: Distribution,
-    /// Numbers of transactions that this leader has proposed and committed.
+    /// Counts of transactions proposed and committed by this leader.
     pub(crate) proposals: Counter,
     pub(crate) commits: Counter,
-    /// Numbers of proposals and commits that this learner has received.
+    /// Counts of proposals and commits received by this learner.
     pub(crate) proposals_received: Counter,
     pub(crate) commits_received: Counter,
     /// Number of times that a learner asked this server whether a client's session is still valid.
     pub(crate) revalidations: Counter,
-    /// Time from preparing a transaction to its acknowledgement by a learner, in milliseconds, for each server id.
+    /// Time from preparing a transaction until a learner acknowledges it, in milliseconds, keyed by server id.
     pub(crate) acks: Mutex<BTreeMap<i64, Distribution>>,
     pub(crate) learner_queues: LearnerQueues,
-    /// Number of divergences (`LeaderStats::divergences`) at the last reset. It is subtracted from the reported number.
-    /// The counter itself is never reset, because the node thread needs the total.
+    /// Value of `LeaderStats::divergences` at the last reset, subtracted when the count is reported. The counter itself
+    /// is never reset, because the node thread needs the total.
     pub(crate) divergences_before: AtomicU64,
 }
 
 /// Counters of the admin server.
 #[derive(Default)]
 pub(crate) struct AdminCounts {
-    /// Number of requested snapshots that failed, and number of requests for a snapshot that were refused because they
-    /// came too soon after the previous one.
+    /// Counts of requested snapshots that failed, and of snapshot requests refused for coming too soon after the
+    /// previous request.
     pub(crate) snapshots_failed: Counter,
     pub(crate) snapshots_limited: Counter,
-    /// Number of restores that failed, and number of requests for a restore that were refused because another one was
-    /// in progress or came shortly before.
+    /// Counts of failed restores, and of restore requests refused because another restore was in progress or too
+    /// recent.
     pub(crate) restores_failed: Counter,
     pub(crate) restores_limited: Counter,
     /// Duration of the successful restores, in milliseconds.
     pub(crate) restore_ms: Distribution,
-    /// Number of connections without TLS to a port that also accepts TLS. The admin server counts them from its start,
-    /// and sets this field when the data has been loaded.
+    /// Number of plain-text connections to a port that also accepts TLS. The admin server starts counting as soon as it
+    /// is up, and sets this field once the data is loaded.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 
@@ -257,8 +256,8 @@ impl ServerStats {
         all
     }
 
-    /// Resets all counters and measurements, for `srst`. A measurement that is added at the same time may be reset only
-    /// partly; later ones are not affected.
+    /// Resets all counters and measurements, for `srst`. A measurement added concurrently may be only partly reset;
+    /// later measurements are unaffected.
     pub(crate) fn reset(&self) {
         self.counters().into_iter().for_each(Counter::reset);
         self.distributions().into_iter().for_each(Distribution::reset);

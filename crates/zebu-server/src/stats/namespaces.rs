@@ -1,4 +1,4 @@
-//! Sizes of reads and writes by top-level node, such as `/app` for `/app/a/b`.
+//! Read and write sizes, grouped by top-level node (for example, `/app` for `/app/a/b`).
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::OnceLock;
@@ -10,14 +10,14 @@ use super::values::{Counter, Reading, Summary};
 
 /// Size of the hash table. Each entry is for one top-level node, and the table never grows.
 const PLACES: usize = 128;
-/// Maximum number of top-level nodes in the table. The other entries stay free, so that every search soon reaches a
-/// free entry and stops.
+/// Maximum number of top-level nodes in the table. The remaining slots stay empty, so that every lookup soon hits an
+/// empty slot and stops.
 const NAMES_MAX: u64 = 96;
-/// Name under which all top-level nodes that are not in the table are reported together. No node can have this name,
-/// because it contains a slash.
+/// Catch-all name for top-level nodes that are not in the table. It contains a slash, so it cannot clash with a real
+/// node name.
 const OTHERS: &str = "/others";
 
-/// Sizes by top-level node. Threads find their entry without a lock, and entries are never removed.
+/// Sizes keyed by top-level node. Lookups take no lock, and entries are never removed.
 #[derive(Default)]
 pub(crate) struct Namespaces {
     hash: RandomState,
@@ -47,8 +47,8 @@ impl Namespaces {
             let found = match place.get() {
                 Some(found) => found,
                 None if self.names.get() >= NAMES_MAX => break,
-                // Another thread may fill this entry first, with the same name or another one. The name is therefore
-                // compared below.
+                // Another thread may fill this entry first, possibly with a different name, so the name is checked
+                // below.
                 None => place.get_or_init(|| {
                     self.names.add(1);
                     Namespace {
@@ -90,9 +90,9 @@ impl Namespaces {
     }
 }
 
-/// At the start of each step, the paths of this many reads are all examined. After that, only the path of one read out
-/// of [`READS_PER_SAMPLE`] is examined, and this read represents the others. A server answers millions of reads per
-/// second, so examining every path would cost a few percent of its speed.
+/// Number of reads at the start of each step whose paths are always examined. After that, one read in every
+/// [`READS_PER_SAMPLE`] is sampled and stands in for the rest. A server answers millions of reads per second, so
+/// examining every path would cost a few percent of throughput.
 const EXACT_READS: u64 = 8;
 const READS_PER_SAMPLE: u64 = 16;
 
@@ -106,13 +106,13 @@ pub(crate) struct Collected<'a> {
     last: u64,
     /// Number of reads so far.
     reads: u64,
-    /// Number of reads since the last read whose path was examined.
+    /// Number of reads skipped since the last sampled read.
     skipped: u64,
 }
 
 impl<'a> Collected<'a> {
-    /// Adds the size of a read: the length of the path plus that of the reply's body, which contains data, names of
-    /// children or a stat. `frame_bytes` is the length of the whole reply.
+    /// Adds the size of a read: the path length plus the length of the reply body (data, child names or a stat).
+    /// `frame_bytes` is the length of the whole reply.
     ///
     /// Source: `DataTree.updateReadStat`.
     pub(crate) fn add_read(&mut self, to: &Namespaces, op: i32, request: &'a [u8], frame_bytes: usize) {

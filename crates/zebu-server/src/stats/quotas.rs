@@ -3,7 +3,7 @@
 use super::namespaces::Namespaces;
 use super::values::Reading;
 
-/// Numbers of refused writes. Only the server that prepares the transactions refuses writes: the leader, or a standalone
+/// Counts of refused writes. Writes are refused only where transactions are prepared: on the leader or a standalone
 /// server.
 #[derive(Default)]
 pub(crate) struct QuotaRefusals(Namespaces);
@@ -20,7 +20,7 @@ impl QuotaRefusals {
         }
     }
 
-    /// Returns the number of refused writes for each top-level node with refused writes.
+    /// Returns the number of refused writes per top-level node, omitting nodes with none.
     pub(crate) fn read(&self) -> Vec<(String, u64)> {
         let all = self.0.read().into_iter();
         all.map(|(name, refused)| (name, refused.count)).collect()

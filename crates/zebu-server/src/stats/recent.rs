@@ -1,8 +1,7 @@
 //! Determines which values a histogram has counted in the last few minutes.
 //!
-//! A histogram counts all values since the last reset. Its counts are copied every two minutes. The recent values are
-//! the difference between the current counts and the oldest copy. Empty buckets at the end of a histogram are not
-//! copied.
+//! A histogram counts all values since the last reset, and its counts are copied every two minutes. Subtracting the
+//! oldest copy from the current counts gives the recent values. Trailing empty buckets are not copied.
 //!
 //! Source: the class `TimeWindowQuantiles` of the Prometheus client library for Java, whose defaults Java ZooKeeper
 //! uses: `maxAgeSeconds` is 10 minutes, `ageBuckets` is 5.
@@ -14,7 +13,7 @@ use super::Distribution;
 
 /// Time between two copies.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(120);
-/// Number of copies. Recent values are those of the last 8 to 10 minutes.
+/// Number of copies kept. With this many, "recent" means the last 8 to 10 minutes.
 const COPIES: usize = 5;
 
 /// Earlier counts of a histogram, oldest first.

@@ -1,4 +1,4 @@
-//! Sizes of replies, and numbers of requests by operation.
+//! Reply sizes, and request counts per operation.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -87,8 +87,8 @@ impl Replies {
         self.max = self.max.max(size);
         self.count += 1;
         if op != self.op {
-            // Most consecutive replies belong to the same operation, so add their count only when the operation
-            // changes.
+            // Consecutive replies are usually for the same operation, so update the shared count only when the
+            // operation changes.
             stats.ops.add(self.op, self.op_count);
             self.op = op;
             self.op_count = 0;

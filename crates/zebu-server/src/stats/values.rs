@@ -24,7 +24,7 @@ impl Counter {
     }
 }
 
-/// Minimum, maximum, sum and number of measured values.
+/// Minimum, maximum, sum and count of measured values.
 pub(super) struct Summary {
     /// `u64::MAX` before the first measurement.
     min: AtomicU64,
@@ -93,7 +93,7 @@ impl Summary {
     }
 }
 
-/// Measured values: either those of a whole [`Distribution`] or those of a single connection.
+/// A summary of the measurements for either a whole [`Distribution`] or a single connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) min: u64,
@@ -113,7 +113,7 @@ impl Reading {
         }
     }
 
-    /// Returns the reading of `count` equal measurements.
+    /// Returns a reading that represents `count` identical measurements.
     pub(crate) const fn of(value: u64, count: u64) -> Self {
         Self {
             min: value,
@@ -151,7 +151,7 @@ const STEPS: usize = 8;
 /// bucket also counts all larger values.
 const BUCKETS: usize = 16 + 28 * STEPS;
 
-/// Minimum, maximum, sum and number of measured values, with a histogram. Quantiles from the histogram are accurate to
+/// Minimum, maximum, sum and count of measured values, with a histogram. Quantiles from the histogram are accurate to
 /// within one eighth.
 pub(crate) struct Distribution {
     summary: Summary,
@@ -187,7 +187,7 @@ impl Distribution {
         self.quantiles_of(&self.counts(), shares)
     }
 
-    /// Returns the quantiles of the measurements of the last 8 to 10 minutes. Returns `None` if there are none.
+    /// Returns quantiles over the last 8 to 10 minutes, or `None` if there were no measurements in that time.
     pub(crate) fn recent_quantiles<const N: usize>(&self, shares: [f64; N]) -> Option<[u64; N]> {
         let copies = self.copies.lock();
         let mut counts = self.counts();
@@ -231,7 +231,7 @@ impl Distribution {
         })
     }
 
-    /// Returns how many values are below each of the powers of two from 2^`first` to 2^`last`.
+    /// For each power of two from 2^`first` to 2^`last`, returns how many values are below it.
     pub(crate) fn below_powers(&self, first: u32, last: u32) -> Vec<u64> {
         let powers = (first..=last).map(|power| 1u64 << power);
         powers

@@ -1,8 +1,7 @@
-//! Measures how much memory is used by values that remain only in unsent replies.
+//! Measures the memory held by values that only unsent replies still refer to.
 //!
-//! Replies share large values with the tree, so these values usually need almost no additional memory. But when a value
-//! is replaced or its node is deleted, the replies that contain the value keep it in memory until the clients have read
-//! them.
+//! Replies share large values with the tree, so they usually cost almost no extra memory. But once a value is replaced
+//! or its node is deleted, unsent replies keep the old value alive until the clients read them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,16 +13,15 @@ use zebu_proto::Value;
 use crate::conn::Conn;
 use crate::shared::Shared;
 
-/// Number of connections to examine before other tasks on this thread may run. Each connection has at most about 100
-/// values.
+/// Number of connections to examine before yielding to other tasks on this thread. Each connection holds at most about
+/// 100 values.
 const CONNECTIONS_AT_ONCE: usize = 64;
 /// Pause after a measurement, as a multiple of the measurement's duration.
 const PAUSE: u32 = 10;
 
 /// The result of the last measurement.
 pub(super) struct Replaced {
-    /// Memory used for each connection, in bytes. If several connections contain the same value, its size is divided
-    /// among them.
+    /// Memory used per connection, in bytes. The size of a shared value is split among the connections that hold it.
     by_conn: HashMap<ConnId, usize>,
     next: Instant,
 }
@@ -50,8 +48,8 @@ impl Replaced {
         self.by_conn.get(&conn.id).copied().unwrap_or(0)
     }
 
-    /// Measures how much memory is used by values that remain only in unsent replies. Skips the measurement if unsent
-    /// replies share little data with the tree, or if the last measurement was very recent.
+    /// Measures the memory held by values that only unsent replies still refer to. Does nothing if unsent replies share
+    /// little data with the tree, or if the last measurement was very recent.
     pub(super) async fn measure(&mut self, shared: &Shared) {
         let limits = &shared.limits;
         if !limits.shares_much() {
@@ -70,8 +68,8 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Subtracts the memory that has been freed since the last measurement, because clients have read their replies or
-    /// connections were closed. Otherwise, the server would close more and more connections until the next measurement.
+    /// Subtracts memory freed since the last measurement by clients reading their replies or by connections closing.
+    /// Otherwise, the server would keep closing connections until the next measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();
         self.by_conn.retain(|id, bytes| {
@@ -113,7 +111,7 @@ impl Replaced {
     }
 }
 
-/// Returns a number that identifies the shared bytes of a value.
+/// Returns the address of a value's shared bytes, for use as an id.
 fn address(value: &Value) -> usize {
     value.as_bytes().as_ptr().addr()
 }

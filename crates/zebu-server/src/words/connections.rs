@@ -25,7 +25,7 @@ pub(super) enum Form {
     Full,
 }
 
-/// Answers `cons` with details of all connections to the port that received the command. Source: `ConsCommand`.
+/// Answers `cons` with details of all connections on the port where the command arrived. Source: `ConsCommand`.
 pub(super) fn details(shared: &Shared, asker: &Arc<Conn>) -> String {
     let mut out = String::new();
     list(shared, asker, Form::Full, &mut out);
@@ -33,7 +33,7 @@ pub(super) fn details(shared: &Shared, asker: &Arc<Conn>) -> String {
     out
 }
 
-/// Answers `crst`, which resets the counters of all connections to the port that received the command. Source:
+/// Answers `crst`, which resets the counters of all connections on the port where the command arrived. Source:
 /// `CnxnStatResetCommand`.
 pub(super) fn reset_neighbours(shared: &Shared, asker: &Arc<Conn>) -> String {
     for_each_neighbour(shared, asker, reset);
@@ -44,13 +44,13 @@ pub(crate) fn reset(conn: &Arc<Conn>) {
     conn.outbox.peek().stats = ConnStats::reset();
 }
 
-/// Appends one line for each connection to the port that received the command, oldest first.
+/// Appends one line per connection on the port where the command arrived, oldest first.
 pub(super) fn list(shared: &Shared, asker: &Arc<Conn>, form: Form, out: &mut String) {
     for_each_neighbour(shared, asker, |conn| line(conn, Arc::ptr_eq(conn, asker), form, out));
 }
 
-/// Calls `visit` for each connection to the port to which `asker` is connected. In Java, each port has a separate
-/// `ServerCnxnFactory`, which lists only the connections to this port.
+/// Calls `visit` for each connection on the same port as `asker`. In Java, each port has its own `ServerCnxnFactory`,
+/// which lists only that port's connections.
 pub(super) fn for_each_neighbour(shared: &Shared, asker: &Conn, mut visit: impl FnMut(&Arc<Conn>)) {
     for_each(shared, |conn| {
         if conn.is_on_secure_port == asker.is_on_secure_port {
@@ -105,8 +105,8 @@ fn line(conn: &Conn, is_asker: bool, form: Form, out: &mut String) {
     out.push_str(")\n");
 }
 
-/// Returns what the server waits for on a connection with `unsent` bytes of output, as the bits of
-/// `java.nio.channels.SelectionKey`: 1 for reading and 4 for writing.
+/// Returns the interest set of a connection with `unsent` bytes of pending output, as `java.nio.channels.SelectionKey`
+/// bits: 1 for reading and 4 for writing.
 pub(crate) fn interests(conn: &Conn, unsent: usize) -> u8 {
     let reading = u8::from(!conn.is_paused.load(Ordering::Relaxed));
     let writing = if unsent > 0 { 4 } else { 0 };

@@ -17,7 +17,7 @@ use crate::events::{NodeEvent, ServerNode};
 use crate::java_text::{Address, Date};
 use crate::shared::{ServerRole, Shared};
 
-/// Number of sessions that the node thread copies without interruption, which takes about 10 µs.
+/// Number of sessions the node thread copies in one go. A full page takes about 10 µs.
 const SESSIONS_PAGE: usize = 512;
 /// Number of paths read from the tree each time the tree is locked.
 const PATHS_PAGE: usize = 256;
@@ -71,7 +71,7 @@ async fn page(shared: &Shared, select: SelectSessions, after: Option<SessionId>)
     }
 }
 
-/// Returns the reply to `dump`, with the connections to the port that received the command.
+/// Returns the reply to `dump`. Only connections on the port where the command arrived are listed.
 pub(super) fn dump(shared: &Shared, sessions: &Sessions, asker: &Conn) -> String {
     let now = shared.clock.now();
     let mut out = String::from("SessionTracker dump:\n");

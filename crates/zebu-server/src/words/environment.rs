@@ -51,8 +51,8 @@ pub(crate) fn values() -> [(&'static str, String); 18] {
     ]
 }
 
-/// Java reports the free, the maximum and the current size of its heap. zebu reports the available memory of the
-/// machine, the total memory of the machine, and the memory of this process.
+/// Java reports its free, maximum and current heap size. zebu instead reports the machine's available memory, the
+/// machine's total memory, and the memory used by this process.
 struct Memory {
     free: String,
     max: String,

@@ -116,7 +116,7 @@ impl Word {
         }
     }
 
-    /// Returns whether the server answers this four-letter word only while it serves clients. Source:
+    /// Returns whether this four-letter word is answered only while the server is serving clients. Source:
     /// `AbstractFourLetterCommand` and the commands that call `isZKServerRunning`.
     const fn needs_service(self) -> bool {
         !matches!(
@@ -161,7 +161,7 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
     let Some(answer) = answer else { return };
     tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "word answered");
     shared.stats.sent.add(1);
-    // Copy a long reply to the outbox in chunks, so that memory never contains two complete copies.
+    // Copy a long reply to the outbox in chunks, to avoid holding two full copies in memory.
     for piece in answer.as_bytes().chunks(PIECE_BYTES) {
         conn.outbox.lock().rope.put(piece);
         loop {
@@ -189,7 +189,7 @@ async fn until_closed(conn: &Conn) {
     }
 }
 
-/// Returns the reply to a four-letter word that the server refuses to execute; `None` if the server executes it.
+/// Returns the refusal message for a four-letter word, or `None` if the server will run the command.
 fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Option<String> {
     let name = word.name();
     if !allowed.allows(name) && !is_telnet_close_allowed(allowed, word) {
@@ -224,7 +224,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
         Word::Stmk(mask) => overview::set_trace_mask(shared, mask),
         Word::Srvr => overview::server(shared),
         Word::Srst => {
-            // The admin command with the same name does not reset the statistics about proposals.
+            // Unlike `srst`, the equivalent admin command does not reset the proposal statistics.
             if shared.role() == ServerRole::Leader {
                 shared.leader_stats.reset_proposals();
             }
@@ -269,9 +269,8 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns whether to treat the bytes that telnet sends for Ctrl-C as a request to close the connection without a
-/// reply. As in Java ZooKeeper, this is the case only if all four-letter words are allowed, because a list of allowed
-/// words cannot contain `TelnetClose`.
+/// Returns whether telnet's Ctrl-C sequence should close the connection without a reply. As in Java ZooKeeper, it does
+/// so only if all four-letter words are allowed, because an allow list cannot name `TelnetClose`.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }

@@ -11,7 +11,7 @@ use zebu_proto::SessionId;
 
 use crate::shared::Shared;
 
-/// Number of watches copied each time the watch table is locked, which takes about 100 µs.
+/// Number of watches copied each time the watch table is locked. A full page takes about 100 µs.
 const PAGE: usize = 2048;
 
 /// Answers `wchs` with the total numbers of watches, connections and paths.
@@ -67,8 +67,8 @@ pub(crate) fn sessions_of_paths(shared: &Shared) -> BTreeMap<Arc<str>, BTreeSet<
     paths
 }
 
-/// Calls `visit` for each watch, possibly twice for some of them. Copies a limited number of watches at a time, so that
-/// their table is never locked for long.
+/// Calls `visit` for each watch; some watches may be visited twice. Copies a limited number at a time, so that the
+/// watch table is never locked for long.
 fn for_each(shared: &Shared, mut visit: impl FnMut(SessionId, Arc<str>)) {
     let mut cursor = WatchCursor::default();
     let mut page = Vec::with_capacity(PAGE);

@@ -20,8 +20,7 @@ use crate::{deaf, garbage, slow, wire};
 pub(crate) const CONNECTIONS: usize = 10_000;
 /// Number of file descriptors that the process needs for other purposes.
 const OTHER_FILES: u64 = 200;
-/// Maximum number of connections that are being opened at the same time. The listener's queue has only a thousand
-/// entries.
+/// Maximum number of concurrent connection attempts. The listen backlog has only a thousand entries.
 const CONNECTING_MAX: usize = 200;
 /// Number of rounds that the well-behaved client completes while all hostile connections are open.
 const ROUNDS: u64 = 200;
@@ -41,8 +40,8 @@ pub(crate) struct Attack {
 }
 
 impl Attack {
-    /// Prepares an attack on the server at `address` with this number of connections. `rounds` is the number of rounds
-    /// that the well-behaved client has completed.
+    /// Prepares an attack on the server at `address` with the given number of connections. `rounds` reports how many
+    /// rounds the well-behaved client has completed.
     pub(crate) fn new(address: SocketAddr, rounds: watch::Receiver<u64>, connections: usize) -> Self {
         Self {
             address,

@@ -14,9 +14,8 @@ use crate::witness::{self, LARGE, SMALL};
 pub(crate) const UNSENT_BYTES_MAX: u64 = 1500 << 20;
 /// Number of requests that each connection sends without waiting for replies.
 const REQUESTS: i32 = 64;
-/// Number of reads in a multiRead request. The request is 3 KB long, and its reply is 220 KB long. All attackers send
-/// it at the same time. With more reads, the well-behaved client would have to wait simply because the server is busy
-/// with the replies.
+/// Number of reads in a multiRead request. The request is 3 KB and its reply 220 KB, and all attackers send it at once.
+/// With more reads, just producing the replies would delay the well-behaved client.
 const ELEMENTS: usize = 200;
 
 pub(crate) fn large_values() -> Result<(), Failed> {
@@ -31,7 +30,7 @@ pub(crate) fn events() -> Result<(), Failed> {
     attack::run(UNSENT_BYTES_MAX, watch)
 }
 
-/// Requests large values. Every second attacker sends a write first, so that its reads go through the node thread.
+/// Requests large values. Every other attacker sends a write first, so that its reads go through the node thread.
 pub(crate) async fn ask_for_large_values(attack: Attack, number: usize) {
     let mut requests = Vec::new();
     if number.is_multiple_of(2) {
@@ -60,8 +59,8 @@ pub(crate) async fn watch(attack: Attack, _: usize) {
 async fn ask(attack: &Attack, requests: &[u8]) {
     let asked = || async {
         let mut stream = attack.connect_with_session().await?;
-        // When the unread replies for this client use too much memory, the server stops reading, so this write may
-        // remain incomplete.
+        // This write may never complete: the server stops reading once this client's unread replies use too much
+        // memory.
         let written = tokio::time::timeout(std::time::Duration::from_secs(5), stream.write_all(requests)).await;
         if let Ok(written) = written {
             written?;

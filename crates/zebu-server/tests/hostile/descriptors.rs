@@ -1,4 +1,4 @@
-//! An attack with more connections than the server may have open files.
+//! An attack that opens more connections than the server's open-file limit allows.
 
 use libtest_mimic::Failed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

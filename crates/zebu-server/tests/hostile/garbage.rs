@@ -35,7 +35,8 @@ pub(crate) async fn attack(attack: Attack, number: usize) {
     attack.wait_for_all().await;
 }
 
-/// Returns whether the server must close the connection after this kind of data. If not, the attacker closes it.
+/// Returns whether the server must close the connection after receiving this kind of data. If not, the attacker closes
+/// the connection.
 const fn closes(kind: usize) -> bool {
     kind % 8 < 5
 }
@@ -55,8 +56,8 @@ fn garbage(kind: usize) -> Vec<u8> {
             bytes.extend_from_slice(b"\x7f\xff\xff\xffand so on");
             bytes
         }
-        // Clients that disconnect too early: in the middle of the handshake, before the response to it, and in the
-        // middle of a four-letter word.
+        // Clients that disconnect too early: during the handshake, before the handshake response, or in the middle of a
+        // four-letter word.
         5 => wire::connect(10_000)[..20].to_vec(),
         6 => wire::connect(10_000),
         _ => b"rui".to_vec(),

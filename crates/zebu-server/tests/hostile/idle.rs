@@ -17,8 +17,8 @@ use crate::wire;
 const SESSION_BYTES_MAX: u64 = 2048;
 /// Number of sessions opened before the measurement, so that one-time allocations do not count.
 const WARM_UP: usize = 500;
-/// Number of sessions that send requests at the same time. It is small enough that the memory for handling these
-/// requests is already allocated during the warm-up.
+/// Number of sessions sending requests at the same time. Kept small so that the warm-up already allocates all the
+/// memory needed to handle the requests.
 const AT_ONCE: usize = 20;
 /// Number of requests that each session sends before it becomes idle.
 const REQUESTS: i32 = 100;
@@ -26,8 +26,8 @@ const REQUESTS: i32 = 100;
 /// Opens all sessions, waits for all replies, and then measures the server's memory.
 pub(crate) fn run() -> Result<(), Failed> {
     let count = attack::connections() - WARM_UP;
-    // Disable huge pages. With them, memory grows in steps of 2 MiB for each size class and thread, which can amount to
-    // half of the memory of all sessions.
+    // Disable huge pages. With them, memory grows in 2 MiB steps per size class and thread, which can amount to half
+    // the memory of all sessions.
     let target = Target::start_with(&[("MIMALLOC_ALLOW_THP", "0")]);
     let (_, no_rounds) = watch::channel(0);
     let attack = Attack::new(target.address(), no_rounds, count);
@@ -59,7 +59,7 @@ async fn work(attack: &Attack) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Opens sessions. Returns them, and the amount of memory that the server then uses.
+/// Opens sessions, and returns them along with the server's memory usage afterwards.
 async fn open(attack: &Attack, target: &Target, count: usize) -> (Vec<TcpStream>, u64) {
     let turns = Arc::new(Semaphore::new(AT_ONCE));
     let tasks: Vec<_> = (0..count)

@@ -1,4 +1,4 @@
-//! Tests attacks with thousands of hostile connections next to one well-behaved client.
+//! Tests attacks by thousands of hostile connections alongside one well-behaved client.
 //!
 //! Each test starts a server in its own process, so that its memory can be measured separately from that of the
 //! attackers. During the attack, a well-behaved client ([`witness`]) sends requests. All of them must succeed in time,

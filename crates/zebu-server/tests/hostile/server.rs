@@ -20,7 +20,7 @@ pub(crate) const FILES_VARIABLE: &str = "ZEBU_HOSTILE_FILES";
 /// Maximum size of the server's address space, far above what any attack should cause.
 const ADDRESS_SPACE_MAX: u64 = 8 << 30;
 
-/// Runs a server until standard input is closed. This also happens when the parent process exits.
+/// Runs a server until standard input closes, as it does when the parent process exits.
 pub(crate) fn serve(dir: &Path) -> ExitCode {
     let files: Option<u64> = env::var(FILES_VARIABLE).ok().and_then(|files| files.parse().ok());
     match files {
@@ -64,7 +64,7 @@ pub(crate) fn raise_file_limit() -> u64 {
     rlimit::increase_nofile_limit(u64::MAX).expect("a limit that can be read")
 }
 
-/// A server process, which is killed when the value is dropped.
+/// A server process that is killed on drop.
 pub(crate) struct Target {
     child: Child,
     stdin: Option<ChildStdin>,

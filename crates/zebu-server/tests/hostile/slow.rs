@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use crate::attack::{self, Attack};
 use crate::wire;
 
-/// Maximum growth of the server's memory. A connection needs a socket, a task, and the received part of a frame.
+/// Maximum growth of the server's memory. Each connection needs a socket, a task, and room for a partly received frame.
 const MEMORY_MAX: u64 = 250 << 20;
 /// Pause between two bytes. With this pause, ten thousand connections send about 50,000 packets per second.
 const PAUSE: Duration = Duration::from_millis(200);

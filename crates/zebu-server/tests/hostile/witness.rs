@@ -15,15 +15,14 @@ use crate::wire;
 
 /// Session timeout in milliseconds. It is short, so that the session expires if the server is blocked.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time limit for a reply. If replies were slower, the session could soon expire. The limit is generous because the
-/// attackers, which are thousands of tasks, share the machine with the server. An optimized build answers ten times
-/// faster.
+/// Time limit for a reply; any slower and the session would risk expiring. The limit is generous because thousands of
+/// attacker tasks share the machine with the server. An optimized build answers ten times faster.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Pause between two rounds of requests, so that this client itself causes little load.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Length of this client's node name. Each watch event contains this name. With a short name, the socket buffers could
-/// hold too many unread events.
+/// Length of this client's node name, which appears in every watch event. With a short name, too many unread events
+/// would fit in the socket buffers.
 const HOT_BYTES: usize = 2000;
 /// Path of a node with the maximum amount of data.
 pub(crate) const LARGE: &str = "/large";

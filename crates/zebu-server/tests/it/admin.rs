@@ -130,8 +130,8 @@ fn unknown_commands_and_other_methods_are_answered_as_by_java() {
     assert_eq!(get(address, "/other").status, 404);
 }
 
-/// Commands of Java ZooKeeper 3.9.5 with their aliases, and the fields in the replies of a standalone server. Each
-/// reply also ends with the fields `command` and `error`. Commands that change something are tested separately.
+/// The commands of Java ZooKeeper 3.9.5, with their aliases and the reply fields of a standalone server. Every reply
+/// also ends with the fields `command` and `error`. Commands with side effects are tested separately.
 const FIELDS: [(&[&str], &[&str]); 22] = [
     (
         &["configuration", "conf", "config"],
@@ -299,8 +299,8 @@ pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
     })
 }
 
-/// A proxy on this machine may forward requests with the host name that clients use for the server. Requests with a
-/// password must therefore be accepted under any name.
+/// A local proxy may forward requests with whatever host name its clients used, so requests with a password must be
+/// accepted under any host name.
 #[test]
 fn callers_with_a_password_may_use_any_name_of_the_server() {
     let (_running, address) = start_with_superuser();
@@ -313,8 +313,8 @@ fn callers_with_a_password_may_use_any_name_of_the_server() {
         let answer = send_to("zk.example.org", address, line, credentials, b"");
         assert_eq!(answer.status, status, "{credentials}");
     }
-    // A web page could make its visitor's browser send this request. The visitor's address therefore proves nothing,
-    // and not even the ACL is checked.
+    // A web page could make a visitor's browser send this request, so the source address proves nothing. The server
+    // does not even check the ACL.
     let answer = send_to("zk.example.org", address, line, "authorization: ip\r\n", b"");
     assert!(answer.json()["error"].to_string().contains("web page"));
 }

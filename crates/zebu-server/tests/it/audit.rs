@@ -58,7 +58,7 @@ fn each_change_has_one_line_with_its_outcome() {
     client.call(op::SET_DATA, &set_data("/b\n\tresult=success", b""));
     client.call(op::GET_DATA, &crate::support::path("/a"));
     let acl = create("/a", b"", 0);
-    // Take the ACL from a create request, where it is between the data and the flags.
+    // Extract the ACL from a create request; it sits between the data and the flags.
     let acl = [
         string("/a"),
         acl[string("/a").len() + 4..acl.len() - 4].to_vec(),

@@ -12,7 +12,8 @@ use crate::{Running, start};
 const CLIENTS: usize = 8;
 /// Number of requests that each client keeps in flight.
 const WINDOW: u64 = 50;
-/// Time limit for the server to stop. A server that waited for clients to read their last replies would exceed it.
+/// Time limit for the server to stop. The limit would be exceeded if the server waited for clients to read their last
+/// replies.
 const ENDS_WITHIN: Duration = Duration::from_secs(4);
 
 /// Writes increasing numbers to a node until the server stops. Returns the last acknowledged number and the last number

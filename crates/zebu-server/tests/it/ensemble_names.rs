@@ -1,4 +1,4 @@
-//! Tests the auth scheme `ensemble`, with which a client names the ensemble that it expects (`ensembleAuthName`).
+//! Tests the `ensemble` auth scheme, which lets a client name the ensemble it expects (`ensembleAuthName`).
 
 use zebu_server::Config;
 

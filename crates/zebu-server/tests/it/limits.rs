@@ -189,8 +189,8 @@ fn pipelined_large_reads_after_a_write_are_answered() {
     }
 }
 
-/// The replies to these reads copy the list of children, so they need memory. The node thread must not answer all of them
-/// at once.
+/// The replies to these reads copy the list of children, which takes memory, so the node thread must not answer all the
+/// reads at once.
 #[test]
 fn pipelined_lists_after_a_write_are_answered() {
     const READS: usize = 2900;
@@ -211,9 +211,8 @@ fn pipelined_lists_after_a_write_are_answered() {
     }
 }
 
-/// A multiRead must not multiply the memory that its reply needs. Node data is shared with the tree, so it does not
-/// count toward the limit. One long list of children is permitted, as in a getChildren request, but two long lists
-/// exceed the limit.
+/// A multiRead must not be a way to multiply a reply's memory use. Node data is shared with the tree, so it does not
+/// count toward the limit. One long list of children is allowed, as with getChildren, but two exceed the limit.
 #[test]
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);

@@ -13,7 +13,7 @@ const NO_AUTH: i32 = -102;
 
 /// All permissions, in the order of their bits: read, write, create, delete, admin.
 const PERMISSIONS: [i32; 5] = [1, 2, 4, 8, 16];
-/// Users with the SHA-1 hashes of `alice:secret` and `super:root`, as in ACLs with the scheme `digest`.
+/// Users and the SHA-1 hashes of `alice:secret` and `super:root`, in the form used by `digest` ACLs.
 const ALICE: &str = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
 const SUPER: &str = "super:zUZ0bpqYS7FucDXsnUgxOWTto1s=";
 
@@ -115,7 +115,7 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         ("sasl", "bob", by_sasl("bob", "secret"), GRANTED),
         ("sasl", "bob", by_sasl("eve", "other"), NOTHING),
         ("sasl", "bob", new(), NOTHING),
-        // Three kinds of superusers, followed by clients that only resemble superusers.
+        // Three kinds of superuser, followed by clients that only look like superusers.
         ("sasl", "bob", by_password("super:root"), EVERYTHING),
         ("digest", ALICE, root.client(), EVERYTHING),
         ("x509", "CN=alice", by_sasl("admin", "admin"), EVERYTHING),

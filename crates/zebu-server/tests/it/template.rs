@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Compares `text` with `template`, and returns the first difference as an error. `names` contains the exact text that
-/// certain placeholders must match. Others, such as `<n>` and `<date>`, match any value of their type.
+/// Compares `text` with `template`, and returns the first difference as an error. Placeholders listed in `names` must
+/// match the exact text given there. Other placeholders, such as `<n>` and `<date>`, match any value of their type.
 pub(crate) fn check(template: &str, text: &str, names: &BTreeMap<&str, String>) -> Result<(), String> {
     let (expected, found): (Vec<_>, Vec<_>) = (template.split('\n').collect(), text.split('\n').collect());
     for (number, expected) in expected.iter().enumerate() {

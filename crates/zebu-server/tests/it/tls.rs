@@ -281,7 +281,7 @@ fn clients_on_the_wrong_port_are_refused_and_others_are_served() {
     server.assert_serves();
 }
 
-/// Reads until the server closes the connection. Returns whether the server sent nothing except possibly an alert.
+/// Reads until the server closes the connection. Returns whether the server sent at most an alert.
 fn ends(socket: &mut std::net::TcpStream) -> bool {
     let mut received = Vec::new();
     let has_ended = match std::io::Read::read_to_end(socket, &mut received) {

@@ -16,7 +16,7 @@ macro_rules! java {
     };
 }
 
-/// Starts a server with the configuration of the recorded server.
+/// Starts a server configured like the Java server in the recording.
 fn start_as_recorded() -> Running {
     start(|config| {
         config.tick_time_ms = 2000;
@@ -59,8 +59,8 @@ fn scenario(running: &Running) -> Scenario {
 }
 
 impl Scenario {
-    /// Sends a four-letter word again and again until the reply matches `expected`. The connections of earlier
-    /// four-letter words may still be listed for a moment.
+    /// Repeats a four-letter word until the reply matches `expected`, because connections from earlier commands may
+    /// still be listed for a moment.
     fn expect(&self, running: &Running, word: &str, expected: &str) -> String {
         let mut answer = String::new();
         let mut difference = String::new();
@@ -153,8 +153,8 @@ fn mntr_has_the_keys_of_java() {
         if key.ends_with("_per_namespace") {
             continue;
         }
-        // Keys that the recorded reply does not contain must also have numbers as values. They come from other
-        // releases, or exist only in zebu.
+        // Keys missing from the recorded reply must still have numeric values. Such keys come from other releases or
+        // exist only in zebu.
         let number = if key.starts_with("zk_avg_") { "<decimal>" } else { "<n>" };
         let kind = java.get(key).copied().unwrap_or(number);
         assert_eq!(template::check(kind, value, &scenario.names), Ok(()), "{key}");
@@ -261,8 +261,7 @@ fn received_and_sent_packets_are_counted() {
     assert!(running.word("cons").contains("recved=4,sent=5,"));
 }
 
-/// A client that reconnects receives the events that it has missed. They count like other events, and not as part of the
-/// reply.
+/// A reconnecting client receives the events it missed. They are counted as ordinary events, not as part of the reply.
 #[test]
 fn missed_events_are_counted() {
     const MISSED: i32 = 300;

@@ -14,7 +14,8 @@ pub(crate) struct Durable {
 }
 
 impl Durable {
-    /// Records that the server has acknowledged all transactions up to `last`. It must not lose them from now on (I6).
+    /// Records that the server has acknowledged all transactions up to `last`. From now on, the server must not lose
+    /// these transactions (I6).
     pub(crate) fn acknowledged(&mut self, own: OwnHistory, last: Zxid) {
         self.accepted = self.accepted.max(own.accepted_epoch);
         self.current = self.current.max(own.current_epoch);
@@ -26,8 +27,8 @@ impl Durable {
         self.last = self.last.min(to);
     }
 
-    /// Checks whether a server that starts with the history `own` still has everything that it has acknowledged (I5).
-    /// Returns a description of the loss, if any.
+    /// Checks that a server starting with history `own` still has everything it acknowledged (I5). Returns a
+    /// description of any loss.
     pub(crate) fn lost_by(&self, own: OwnHistory) -> Option<Lost> {
         let is_whole =
             own.accepted_epoch >= self.accepted && own.current_epoch >= self.current && own.last_zxid >= self.last;

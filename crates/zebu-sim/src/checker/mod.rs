@@ -27,13 +27,13 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Data of the writes that were refused because a disk was nearly full. No two writes have the same data.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes whose clients reconnected before they got a reply, by the data written. Each is stored with the zxid of
-    /// the state that the client saw next, and the epoch of the server that sent this state.
+    /// Writes whose clients reconnected before getting a reply, keyed by the data written. The value is the zxid of the
+    /// next state the client saw, and the epoch of the server that sent that state.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions for which a leader received a request after it had decided to close them, but before it had proposed
-    /// the transactions that close them. Each is stored with the leader's epoch.
+    /// Sessions for which a leader received a request between deciding to close them and proposing the close. Each is
+    /// paired with that leader's epoch.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -109,18 +109,17 @@ impl Checker {
     /// Checks that an epoch has only one leader (I1), and that the leader's history begins with all committed
     /// transactions (I3). From now on, the leader's whole history is committed.
     ///
-    /// The committed transactions may be followed by uncommitted proposals of the previous leader, starting with the
-    /// oldest one and without a gap. Proposals of earlier leaders were abandoned when the previous leader was
-    /// established.
+    /// The committed transactions may be followed by the previous leader's uncommitted proposals, oldest first and
+    /// without gaps. Proposals from earlier leaders were abandoned when the previous leader was established.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // A paused leader may learn late that a quorum has accepted its history. By then, the quorum follows a newer
-        // leader, and no other server will follow this one. So its history may lack transactions, but only those of
-        // later epochs.
+        // A paused leader may only learn that a quorum accepted its history after that quorum has moved on to a newer
+        // leader. No server will follow the paused leader, so its history may lack transactions, but only from later
+        // epochs.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -187,7 +186,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks that a server that serves clients applies the committed transactions in order (I2), and with the same
+    /// Checks that an actively serving server applies the committed transactions in order (I2), and with the same
     /// result as all other servers (I7).
     pub(crate) fn applied(&self, sid: Sid, before: Zxid, zxid: Zxid, state: u64) -> Verdict {
         let Ok(at) = self.committed.binary_search(&zxid) else {
@@ -202,7 +201,7 @@ impl Checker {
         self.is_state(sid, zxid, state)
     }
 
-    /// Checks that the history of a server that serves clients is a prefix of the committed history (I2).
+    /// Checks that a server's history is a prefix of the committed history while it is serving clients (I2).
     pub(crate) fn serves(&self, sid: Sid, last: Zxid, state: u64) -> Verdict {
         if last != Zxid::ZERO && self.committed.binary_search(&last).is_err() {
             return Err(format!(
@@ -223,15 +222,15 @@ impl Checker {
         ))
     }
 
-    /// Records that the leader has applied a transaction. If an operator requested it, there is no client connection
-    /// for a reply, so the transaction counts as acknowledged now.
+    /// Records that the leader has applied a transaction. An operator's transaction has no client connection to reply
+    /// on, so it counts as acknowledged at this point.
     pub(crate) fn answered_by_leader(&mut self, zxid: Zxid) {
         if self.reference.is_operators(zxid) {
             self.acknowledged.insert(zxid);
         }
     }
 
-    /// If this transaction closed a session because the session had expired, returns that session.
+    /// Returns the session that this transaction expired, if any.
     pub(crate) fn expired_by(&self, zxid: Zxid) -> Option<SessionId> {
         let record = self.reference.record(zxid)?;
         (record.op == OpCode::CloseSession && record.cxid == Xid(0)).then_some(record.session)
@@ -277,14 +276,14 @@ impl Checker {
         }
     }
 
-    /// Records that a client has reconnected and seen the state at `zxid`, on a server of `epoch`. On an earlier
-    /// connection, the client had sent a write with this data.
+    /// Records that a client reconnected and saw the state at `zxid` on a server in `epoch`. `data` identifies a write
+    /// that the client sent on an earlier connection.
     pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks that no write took effect after a later read by the same client (I14). There is one exception: a server
-    /// may show an old state if it does not know yet that another server leads in a newer epoch.
+    /// Checks that no write took effect after a later read by the same client (I14). One exception: a server may show
+    /// stale state if it has not yet learned of a leader in a newer epoch.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();
         let mut records = self.reference.records();
@@ -313,8 +312,8 @@ impl Checker {
         ))
     }
 
-    /// Checks that the reply to a read shows the node as it was at the zxid in the reply's header. Compares the
-    /// transaction that set the data, and the data itself if requested.
+    /// Checks that a read returns the node as of the zxid in the reply header. Compares the transaction that set the
+    /// data and, if the read asked for it, the data itself.
     pub(crate) fn read_answered(&self, path: &str, zxid: Zxid, found: Option<&(Option<Vec<u8>>, Zxid)>) -> Verdict {
         if zxid > self.state().0 {
             return Err(format!("a read shows the state of {zxid}, which is not committed"));
@@ -344,8 +343,8 @@ impl Checker {
         }
     }
 
-    /// Checks that a client does not see the state at `zxid` before it has received an event for every earlier change
-    /// to the nodes that it watches.
+    /// Checks that a client receives the events for all earlier changes to its watched nodes before it sees the state
+    /// at `zxid`.
     pub(crate) fn no_event_missed(&self, path: &str, since: Zxid, zxid: Zxid) -> Verdict {
         match self.reference.first_change(path, since) {
             Some(changed) if changed <= zxid => Err(format!(
@@ -361,7 +360,7 @@ impl Checker {
         self.reference.sessions.given(given)
     }
 
-    /// Records that the leader of an epoch has received a request for a session that it has already decided to close.
+    /// Records that an epoch's leader received a request for a session it had already decided to close.
     pub(crate) fn session_ends(&mut self, epoch: Epoch, session: SessionId) {
         self.ending.insert((epoch, session));
     }
@@ -369,11 +368,10 @@ impl Checker {
     /// Checks that a server is right to refuse a session as expired: either the session is closed, or the leader of
     /// this epoch has decided to close it.
     ///
-    /// As in Java ZooKeeper (`SessionTrackerImpl.setSessionClosing`), the decision is enough, because any new request
-    /// would be ordered after the transaction that closes the session. The leader may refuse the session before it
-    /// proposes this transaction, and may fail in between. The session then continues to exist without its client until
-    /// it expires. The same happens if the proposal is lost. A decision by the leader of another epoch does not justify
-    /// a refusal.
+    /// As in Java ZooKeeper (`SessionTrackerImpl.setSessionClosing`), deciding to close the session is enough, because
+    /// any new request would be ordered after the closing transaction. The leader may refuse the session and then fail
+    /// before proposing that transaction, or the proposal may be lost. Either way, the session lives on without its
+    /// client until it expires. A decision by another epoch's leader does not justify a refusal.
     pub(crate) fn session_refused(&self, session: SessionId, epoch: Epoch) -> Verdict {
         let mut of_epoch = self.proposed.range(Zxid::epoch_start(epoch)..);
         let is_decided = self.ending.contains(&(epoch, session)) || of_epoch.any(|(_, (txn, _))| closes(txn, session));

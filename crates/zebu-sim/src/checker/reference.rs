@@ -9,14 +9,14 @@ use zebu_tree::{Change, Changes, Rights, Settings, Tree};
 use super::sessions::{Happened, Sessions};
 use crate::server::fingerprint;
 
-/// The session for writes that the simulation requests itself, not through a simulated client.
+/// The session for writes issued by the simulator itself rather than by a simulated client.
 pub(crate) const OPERATOR: SessionId = SessionId(0x7e00_0000_0000_0001);
 
-/// A correct tree, free of injected faults, with which the trees of the simulated servers are compared.
+/// A correct tree, free of injected faults, to compare the simulated servers' trees against.
 pub(super) struct Reference {
     tree: Tree,
     records: BTreeMap<Zxid, Record>,
-    /// All versions of each node, by path: one for each transaction that changed the node.
+    /// The versions of each node, keyed by path. Every transaction that changes the node adds a version.
     versions: BTreeMap<String, Vec<Version>>,
     pub(super) sessions: Sessions,
 }

@@ -14,7 +14,7 @@ use super::Verdict;
 #[derive(Default)]
 pub(crate) struct Sessions {
     open: BTreeSet<SessionId>,
-    /// For each closed session, the transaction that closed it and the time at which this transaction was committed.
+    /// For each closed session, the transaction that closed it and the commit time.
     closed: BTreeMap<SessionId, (u64, Zxid)>,
     /// The client of each session, and whether the client restarts its xids on each connection.
     clients: BTreeMap<SessionId, (usize, bool)>,
@@ -146,8 +146,8 @@ impl Sessions {
             return Err(format!("it is given session {session}, which nobody has made"));
         }
         match self.closed.get(&session) {
-            // A leader may not know yet that it has been replaced. It then continues sessions that were closed under
-            // the next leader, which is allowed.
+            // A leader may not yet know that it has been replaced, so it is allowed to resume sessions that were closed
+            // under the next leader.
             Some((at, zxid)) if *at < given.since && given.epoch.is_none_or(|epoch| epoch >= zxid.epoch()) => {
                 Err(format!(
                     "it goes on with session {session} that ended at {at} ms, before it came at {} ms (I8)",

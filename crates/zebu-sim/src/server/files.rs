@@ -31,7 +31,7 @@ pub(crate) struct Dump {
 /// The result of an operation on the store.
 pub(crate) type Stored<T> = Result<T, StoreError>;
 
-/// Returns a hash of a tree and its sessions, which the tree's own digest does not cover. Except for rare collisions,
+/// Returns a hash of a tree, including the sessions, which the tree's own digest omits. Barring rare collisions,
 /// different states have different hashes.
 pub(crate) fn fingerprint(tree: &Tree) -> u64 {
     tree.sessions().fold(tree.digest(), |sum, (session, timeout_ms)| {
@@ -47,8 +47,8 @@ pub(crate) fn received(dump: &Dump) -> Tree {
     let mut loader = Loader::new(Settings::default());
     let mut at = 0;
     loop {
-        // The tree has the format of a snapshot file, and ends with that format's end marker. Trees in the network
-        // format are followed by a signature, which is missing here.
+        // The tree is in snapshot file format and ends with that format's end marker. It lacks the signature that
+        // follows a tree in the network format.
         let (part, used) = match stream.decode(&dump.bytes[at..]) {
             Ok(Some(part)) => part,
             Ok(None) => break,
@@ -116,7 +116,7 @@ pub(crate) fn load(store: &Store) -> Stored<(Tree, Recovered, RecentHistory)> {
     Ok((tree, recovered, recent))
 }
 
-/// Checks that a tree matched every digest in the files from which it was loaded.
+/// Checks that a tree matched every digest in the files it was loaded from.
 pub(crate) fn check_replayed(tree: &Tree) -> Result<(), String> {
     match tree.replayed() {
         Replayed {

@@ -32,8 +32,8 @@ const NOTIFICATION_BYTES: usize = 512;
 /// Chunk size for reading a tree, in bytes.
 const PIECE_BYTES: usize = 2000;
 
-/// The ensemble configurations that a server stores next to its configuration file. They are still there if the server
-/// loses its data disk.
+/// The ensemble configurations that a server stores next to its configuration file. They survive the loss of the data
+/// disk.
 #[derive(Clone)]
 pub(crate) struct Kept {
     /// The committed configuration.
@@ -43,25 +43,24 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// Returns the configurations that a server has on disk if it starts with `committed` as its committed
-    /// configuration.
+    /// Returns the on-disk configurations for a server that starts with the committed configuration `committed`.
     pub(crate) const fn new(committed: Arc<QuorumConfig>) -> Self {
         Self { committed, next: None }
     }
 }
 
-/// Conditions that the simulation sets for one call of the member: the time, disk faults and power failures.
+/// Simulated conditions for one call into the member: the time, disk faults and power failures.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conditions {
     pub(crate) now: Now,
     /// Whether the phase of random faults is over.
     pub(crate) is_healed: bool,
-    /// Remaining time for which the disk is stalled, in milliseconds.
+    /// How much longer the disk stays stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
     /// Whether the disk has room for more client writes. The log can grow in either case.
     pub(crate) has_room: bool,
-    /// Number of steps after which the power fails while an ensemble configuration is being saved. `None` if no power
-    /// failure is planned.
+    /// Number of steps into saving an ensemble configuration at which the power fails. `None` if no power failure is
+    /// planned.
     pub(crate) crash_in: Option<u64>,
 }
 
@@ -102,12 +101,12 @@ pub(crate) struct Machine {
     pub(crate) flushing: Option<LogBatch>,
     /// The last durable transaction in the log.
     pub(crate) logged: Zxid,
-    /// A snapshot that will be written to disk as soon as the log contains the snapshot's last transaction.
+    /// A pending snapshot, to be written to disk once its last transaction is in the log.
     unwritten_snapshot: Option<Dump>,
     rolls: LogRolls,
     /// The last transaction that a leader has proposed to this server.
     pub(crate) received: Zxid,
-    /// The epochs that this server believes it has saved. Because of an injected fault, they may be missing on disk.
+    /// The epochs that this server believes it has saved. With an injected fault, they may not actually be on disk.
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) role: MemberRole,
@@ -130,8 +129,7 @@ pub(crate) struct Machine {
     pub(crate) is_interrupted: bool,
     /// Whether some transactions may exist only in memory.
     pub(crate) may_skip_log: bool,
-    /// Whether this server acknowledges the transactions of a history one by one, before it acknowledges the whole
-    /// history.
+    /// Whether this server acknowledges each transaction of a history before acknowledging the history as a whole.
     pub(crate) acknowledges_early: bool,
     /// The injected fault, if any. Its state is in `wrong`.
     pub(crate) bug: Option<Bug>,
@@ -266,7 +264,7 @@ impl Machine {
         Ok(batch)
     }
 
-    /// Acknowledges the transactions of the history one by one, before the whole history, like followers of some Java
+    /// Acknowledges each transaction of the history before the history as a whole, as followers do in some Java
     /// releases.
     fn acknowledge_one_by_one(&mut self, batch: &LogBatch) {
         if self.role != MemberRole::Looking || self.has_acked_history {
@@ -307,7 +305,7 @@ impl Machine {
         write_snapshot(&self.store, &dump)
     }
 
-    /// Begins a snapshot while the log still lacks some transactions of the tree.
+    /// Starts a snapshot while the tree is still ahead of the log.
     pub(crate) fn begin_snapshot(&mut self) {
         if self.unwritten_snapshot.is_none() {
             let dump = dump(self.replica.tree_mut());
@@ -478,8 +476,8 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // Sometimes schedule a power failure here, because the disk is in an unusual state: this epoch starts within
-        // the leader's history, and the rest of that history has not been logged yet.
+        // Sometimes schedule a power failure here, because the disk is in an unusual state: this epoch starts partway
+        // through the leader's history, and the rest has not been logged yet.
         if epoch < self.accepted {
             self.interrupt();
         }

@@ -82,7 +82,7 @@ pub(crate) enum Step {
         config: ConfigVersion,
         is_leader: bool,
     },
-    /// A leader has informed a learner that the leader's history is committed.
+    /// A leader has announced to a learner that the leader's history is committed.
     HistoryAgreed {
         epoch: Epoch,
         last: Zxid,

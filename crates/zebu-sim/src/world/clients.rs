@@ -23,9 +23,9 @@ const WAITING_MAX: usize = 6;
 const SHARED: [&str; 4] = ["/k0", "/k1", "/k2", "/k3"];
 /// The parent of the sequential nodes.
 pub(super) const QUEUE: &str = "/q";
-/// Time limit for the reply to a request on a live connection, if all servers serve clients and there are no faults.
+/// Time limit for a reply on a live connection when all servers are serving and there are no faults.
 const ANSWER_MS_MAX: u64 = 1500;
-/// In the absence of faults, the leader must learn within this time that a client was active on another server.
+/// Without faults, the leader must learn of a client's activity on another server within this time.
 const HEARSAY_MS: u64 = 1000;
 
 /// A client.
@@ -49,7 +49,7 @@ pub(super) struct Client {
     waiting: VecDeque<Asked>,
     /// The data of unanswered writes on earlier connections. Emptied when the client gets a reply on its new connection.
     uncertain: Vec<Vec<u8>>,
-    /// The watches set on this connection, by path. Each is stored with the zxid of the state in which it was set.
+    /// The watches set on this connection. Maps each path to the zxid at which its watch was set.
     watches: BTreeMap<String, Zxid>,
     sent_at: u64,
     heard_at: u64,
@@ -57,7 +57,7 @@ pub(super) struct Client {
     pub(super) silent_until: u64,
     /// Nodes that the client has created, or tried to create.
     own: Vec<String>,
-    /// Times at which recently answered requests were sent.
+    /// Send timestamps of recently answered requests.
     answered: VecDeque<u64>,
     /// Xids and error codes of the answered requests, for scenarios.
     pub(super) results: Vec<(Xid, i32)>,
@@ -67,7 +67,7 @@ pub(super) struct Client {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Away,
-    /// The client waits for the response to its handshake. Contains the connection and the start time of the handshake.
+    /// The client is waiting for its handshake response. Holds the connection and the time the handshake started.
     Connecting(ConnId, u64),
     Open(ConnId),
 }
@@ -81,7 +81,7 @@ struct Asked {
     floor: Zxid,
 }
 
-/// The kind of a request, and the properties that its reply must match.
+/// The kind of request, and what its reply is expected to match.
 enum What {
     Write {
         /// The data to write, if any. No two writes have the same data.
@@ -301,8 +301,8 @@ impl World {
         let most = self.plan.request_ms_max;
         let pause = self.random.between(most / 16, most).max(1);
         self.at(pause, Event::Request);
-        // Servers that do not serve clients also write snapshots. While a server looks for a leader, its tree may
-        // contain transactions that are never committed.
+        // Servers write snapshots even when they are not serving clients. While a server is looking for a leader, its
+        // tree may contain transactions that will never be committed.
         if self.random.once_in(40) {
             let index = usize::try_from(self.random.below(self.servers.len() as u64)).unwrap_or(0);
             let server = &self.servers[index];
@@ -630,8 +630,8 @@ impl World {
         client.forget_session();
         self.report.expirations += 1;
         self.hang_up(number);
-        // A leader may not know yet that it has been replaced. It then refuses sessions that were created under the
-        // next leader, which is allowed.
+        // A leader may not yet know that it has been replaced, so it is allowed to refuse sessions that were created
+        // under the next leader.
         let newest = self.checker.newest_epoch();
         match epoch.filter(|epoch| Some(*epoch) >= newest && !self.plan.knows_local_sessions()) {
             Some(epoch) => self.checker.session_refused(session, epoch),
@@ -703,7 +703,7 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
-                // If a client restarts its xids, the refusal may belong to its request with the same xid on an earlier
+                // If a client restarts its xids, the refusal may be for a request with the same xid on an earlier
                 // connection. See `Learning::requester_of` in `zebu-node`.
                 self.write_refused(asked.at, data.filter(|_| !counts_anew(number)))?;
             }
@@ -764,8 +764,7 @@ impl World {
         Ok(())
     }
 
-    /// Handles the expiry of a session by the leader. Without faults, a session may expire only if its client was
-    /// silent.
+    /// Called when the leader expires a session. Without faults, a session may expire only if its client was silent.
     pub(super) fn session_expired(&self, session: SessionId) -> Result<(), String> {
         let Some(steady) = self.steady_since else { return Ok(()) };
         let Some(client) = self.clients.iter().find(|client| client.session == session) else {

@@ -25,8 +25,7 @@ impl World {
             match self.random.below(6) {
                 // The notification is lost, because a later one has replaced it in the sender's queue.
                 0 => return,
-                // Choose a delay close to the time for which a server waits for better votes before it ends an
-                // election.
+                // Choose a delay close to how long a server waits for better votes before ending an election.
                 1 => delay = self.random.between(198, 202),
                 2 => delay = self.random.between(1, 600),
                 3 => {

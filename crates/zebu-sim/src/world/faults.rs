@@ -5,7 +5,7 @@ use zebu_store::sim_disk::Fault;
 
 use super::*;
 
-/// Maximum time that a server waits for other servers while it shuts down, in virtual milliseconds.
+/// How long a server may wait for other servers at shutdown, in virtual milliseconds.
 const HAND_OVER_MS_MAX: u64 = 1000;
 
 impl World {
@@ -26,7 +26,7 @@ impl World {
                 self.at(delay, Event::Start(one));
             }
             2 => {
-                // All servers crash at the same time, as in a power failure of the data center.
+                // All servers crash at the same time, as in a data center power outage.
                 for index in 0..self.servers.len() {
                     self.down(index, true);
                     let delay = self.random.between(10, 2000);
@@ -90,8 +90,8 @@ impl World {
         }
     }
 
-    /// Stops a server the way an operator would. The server completes the work that it has accepted. If it is the
-    /// leader, it hands over its leadership.
+    /// Stops a server the way an operator would. The server finishes the work it has accepted, and a leader also hands
+    /// over leadership.
     pub(super) fn end(&mut self, index: usize) -> Outcome<()> {
         let side = self.side(index);
         let ends_by = self.now + HAND_OVER_MS_MAX;

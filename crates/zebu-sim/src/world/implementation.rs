@@ -1,10 +1,10 @@
 //! Servers that switch between zebu and Java ZooKeeper when they restart.
 //!
-//! The simulated Java server votes, learns and leads like zebu. It differs only in how it uses files. It neither reads
-//! nor changes files whose names begin with `zebu`, so the simulator hides these files while the Java server runs. The
+//! The simulated Java server votes, learns and leads like zebu, and differs only in how it uses files. Java neither
+//! reads nor changes files whose names begin with `zebu`, so the simulator hides them while the Java server runs. The
 //! Java server writes a leader's tree next to its existing log (`Machine::install`), and truncates its log after the
-//! first record that is not before the requested zxid (`Machine::cut`). At every start, the simulator checks that a Java
-//! server would load the same state from the other files (I12).
+//! first record at or beyond the requested zxid (`Machine::cut`). At every start, the simulator checks that a Java
+//! server would load the same state from the remaining files (I12).
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use super::*;
 use crate::java::{self, Refusal, Standing};
 use crate::server::{Dump, fingerprint};
 
-/// The file in which zebu notes the name of its newest log file, to detect at the next start if that file is missing.
+/// The marker file that names zebu's newest log file, so that the next start can detect a missing log.
 const EXPECTED_LOG: &str = "zebu.expected-log";
 
 /// Server state that is specific to one implementation, zebu or Java ZooKeeper.
@@ -29,13 +29,12 @@ pub(super) struct Private {
     is_left_by_java: bool,
     /// Files that only zebu reads, with their contents. They are hidden while a Java server runs.
     aside: BTreeMap<PathBuf, Vec<u8>>,
-    /// Log files whose end was torn by a power failure before a Java server started. Java ZooKeeper leaves such files
-    /// unchanged. Each entry contains the original content, and the content that the simulated Java server finds.
+    /// Log files whose tail was torn by a power failure before a Java server started. Java ZooKeeper leaves such files
+    /// unchanged. Each entry holds the original contents and the contents seen by the simulated Java server.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
-    /// A tree received from the leader. The server was interrupted while it replaced its files with this tree
-    /// ([`Bug::InstallCompletedLate`]).
+    /// The leader's tree that the server was installing when it was interrupted ([`Bug::InstallCompletedLate`]).
     pub(super) interrupted: Option<Dump>,
     /// The snapshot that is hidden from Java servers ([`Bug::SnapshotOfOneProgram`]).
     pub(super) snapshot: Option<PathBuf>,
@@ -44,8 +43,7 @@ pub(super) struct Private {
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // If zebu was interrupted while it replaced its files with a leader's tree, a Java server does not complete the
-        // replacement.
+        // If zebu was interrupted while installing a leader's tree, a Java server does not finish the installation.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
@@ -74,9 +72,9 @@ impl World {
                 private.is_left_by_java = true;
                 let logs = java::files(disk, "log").into_iter();
                 private.torn.extend(logs.filter_map(|(_, path)| cut_log(disk, path)));
-                // From now on, a power failure may cut off the end of the log, but leaves no gaps before that. A Java
-                // log does not record how much of it had reached the disk, so a gap near its end would look the same as
-                // damage.
+                // From now on, a power failure may cut off the end of the log but leaves no gaps. A Java log does not
+                // record how much of it reached the disk, so a gap near the end would be indistinguishable from
+                // corruption.
                 disk.set_tear(Tear::Prefix);
                 let epoch = standing.current.to_string().into_bytes();
                 disk.damage(&Path::new(java::DIR).join("currentEpoch"), |bytes| *bytes = epoch);
@@ -160,9 +158,8 @@ impl World {
         let noted = String::from_utf8(server.disk.contents(&note).unwrap_or_default()).unwrap_or_default();
         // A server can start without its newest log file if there is a later snapshot.
         let is_needed = java::files(&server.disk, "snapshot").pop() < Some((first, PathBuf::new()));
-        // Do nothing if the server could not detect the loss of the file. This is the case if another implementation
-        // wrote the log file, or if zebu's note about the newest log file is out of date because the server crashed
-        // between writing the log file and the note.
+        // Do nothing if the server would be unable to detect the loss. That happens if another implementation wrote the
+        // log file, or if the marker naming the newest log file is stale because zebu crashed before updating it.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_noted = is_current(&server.disk, &noted, &name);
         if !is_noted || !is_needed || server.private.is_java || !self.may_be_wiped(index) {
@@ -211,9 +208,9 @@ fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)>
     Some((path, torn, cut))
 }
 
-/// Removes the note about the newest log file if that file no longer exists. The simulated Java server uses zebu's
-/// store, which removes a log file without a complete record. A real Java server keeps such a file, or writes one with
-/// the same name, so the note would remain valid.
+/// Removes the marker naming the newest log file if that log file no longer exists. The simulated Java server uses
+/// zebu's store, which deletes a log file that has no complete record. A real Java server would keep the file or write
+/// another with the same name, so the marker would stay valid.
 fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     let dir = Path::new(java::DIR);
     let note = dir.join(EXPECTED_LOG);
@@ -225,7 +222,7 @@ fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     }
 }
 
-/// Returns whether zebu's note about its newest log file is up to date and names this file. If so, this log file must
+/// Returns whether the marker naming zebu's newest log file is up to date and names this file. If so, the log file must
 /// exist.
 fn is_current(disk: &SimDisk, note: &str, name: &str) -> bool {
     let accepted = disk.contents(&Path::new(java::DIR).join("acceptedEpoch"));

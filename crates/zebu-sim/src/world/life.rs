@@ -17,8 +17,8 @@ impl World {
         if self.servers[index].process.is_some() {
             return Ok(());
         }
-        // If a server's wall clock is set back, two of its processes can start in the same millisecond of that clock.
-        // They would then create the same session ids, as in Java ZooKeeper.
+        // If a server's wall clock is set back, two of its processes can get the same start timestamp. They would then
+        // generate the same session ids, as in Java ZooKeeper.
         while !self.started_at.insert((index, self.now_at(index).wall.0)) {
             self.servers[index].wall_ahead += 1;
         }

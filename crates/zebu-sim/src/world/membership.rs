@@ -66,7 +66,7 @@ impl World {
         !server.is_gone && self.newest_config().members.contains_key(&server.sid)
     }
 
-    /// Returns whether any server knows a configuration that has not taken effect yet.
+    /// Returns whether any server knows of a configuration that has not taken effect yet.
     pub(super) fn is_changing(&self) -> bool {
         self.is_dynamic()
             && self.servers.iter().any(|server| {
@@ -76,7 +76,7 @@ impl World {
             })
     }
 
-    /// Returns whether a member of the ensemble leads and no membership change is in progress.
+    /// Returns whether the ensemble is led by one of its members and no membership change is in progress.
     pub(super) fn is_settled(&self) -> bool {
         let leads = |server: &Server| {
             let process = server.process.as_ref().filter(|_| self.is_wanted(server));
@@ -112,9 +112,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a configuration takes effect only after it has been saved by a quorum of this configuration and by a
-    /// quorum of the previous one (I10). Every later leader then needs the vote of a server that knows the
-    /// configuration.
+    /// Checks that a configuration takes effect only after quorums of both the new and the previous configuration have
+    /// saved it (I10). Every later leader then needs a vote from a server that knows the new configuration.
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
@@ -153,9 +152,9 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a new leader uses the newest configuration (I10). There is one exception: a paused leader may learn
-    /// late that a quorum has accepted its history. By then, a configuration of a later epoch may have taken effect.
-    /// Such a leader cannot commit anything.
+    /// Checks that a new leader uses the newest configuration (I10). One exception: by the time a paused leader learns
+    /// that a quorum accepted its history, a configuration from a later epoch may have taken effect. Such a leader
+    /// cannot commit anything.
     pub(super) fn check_members(&self, sid: Sid, epoch: Epoch, own: ConfigVersion) -> Outcome<()> {
         let is_later = Zxid(self.config.version.0).epoch() > epoch;
         if self.is_dynamic() && own < self.config.version && !is_later {
@@ -235,16 +234,16 @@ impl World {
         change
     }
 
-    /// Requests a membership change from a server. Returns whether the server leads and has accepted the request.
+    /// Asks a server for a membership change. Returns whether the server is the leader and accepted the request.
     pub(super) fn ask_for_change(&mut self, leader: usize, change: &Change) -> Outcome<bool> {
         let side = self.side(leader);
         let operator = [Id::new("super", "operator")];
         self.write_as(side, &operator, OpCode::Reconfig, &change.encode())
     }
 
-    /// Starts a server that is not a member of the ensemble, so that it can join. Its configuration contains the
-    /// current members and the server itself. Its data may be old. Does nothing while a membership change is in
-    /// progress, because an operator would wait for it to complete.
+    /// Starts a non-member so that it can join the ensemble. The server is configured with the current members plus
+    /// itself, and may have stale data. Does nothing during a membership change, because an operator would wait for the
+    /// change to finish.
     fn set_up_anew(&mut self) {
         let newest = self.newest_config().clone();
         let stranger = (0..self.servers.len()).find(|index| !newest.members.contains_key(&self.servers[*index].sid));
@@ -277,7 +276,7 @@ pub(super) fn joiners_config(members: &QuorumConfig, sid: Sid) -> Arc<QuorumConf
     Arc::new(config)
 }
 
-/// Describes the voters of the committed configuration and those of the last proposed one.
+/// Describes the voters in the committed configuration and in the last proposed configuration.
 pub(super) fn describe(members: &Members) -> String {
     let voters = |config: &QuorumConfig| {
         let sids: Vec<String> = config.participants().map(|(sid, _)| sid.to_string()).collect();

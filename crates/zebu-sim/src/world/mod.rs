@@ -46,7 +46,7 @@ const TICK_MS: u64 = 200;
 const INIT_TICKS: u64 = 20;
 /// `syncLimit`.
 const SYNC_TICKS: u64 = 10;
-/// Maximum interval between notifications from a server that looks for a leader.
+/// Maximum interval between notifications from a server that is looking for a leader.
 const REPEAT_MS_MAX: u64 = 2000;
 /// Virtual time within which an ensemble without faults must start to serve clients (invariant I9). It is long enough
 /// to detect dead connections and to hold an election with a few repeated notifications.
@@ -64,7 +64,8 @@ struct Server {
     process: Option<Process>,
     /// The connection from the server's process to the leader.
     leader_link: Option<LearnerId>,
-    /// Number of the current process. Events with a lower number were meant for an earlier process, and are ignored.
+    /// Generation of the current process. Events from a lower generation were meant for an earlier process and are
+    /// ignored.
     generation: u64,
     paused_until: u64,
     /// Time until which the process is busy.
@@ -144,7 +145,7 @@ enum Event {
     },
     /// A message arrives at the leader (`true`) or at the learner (`false`).
     Deliver(LearnerId, bool, Parcel),
-    /// A process notices that the other end of a connection has closed it or no longer exists.
+    /// A process notices that the peer on a connection has closed its end or no longer exists.
     Lost(LearnerId, Side),
     /// A part of the log has been read.
     ReadLog(Side, LogRead),
@@ -183,12 +184,12 @@ pub(crate) struct World {
     config: Arc<QuorumConfig>,
     /// The versions of all configurations that have taken effect.
     configs: BTreeSet<ConfigVersion>,
-    /// Number of steps after which the power fails while an ensemble configuration is being saved. `None` if no power
-    /// failure is planned.
+    /// Number of steps into saving an ensemble configuration at which the power fails. `None` if no power failure is
+    /// planned.
     crash_in: Option<u64>,
-    /// The connections between learners and the servers from which they learn.
+    /// The connections between learners and the servers they follow.
     conns: BTreeMap<LearnerId, Link>,
-    /// Pairs of a sender and a receiver between which the network drops all messages.
+    /// The (sender, receiver) pairs for which the network drops all messages.
     blocked: BTreeSet<(usize, usize)>,
     /// For each sender and receiver: the last election notification, which the sender repeats on a new connection, and
     /// whether the two servers are connected.
@@ -214,14 +215,14 @@ pub(crate) struct World {
     has_clients: bool,
     /// Whether leaders order learners to truncate their logs to the first zxid of an epoch, as Java leaders may.
     cuts_at_epoch_starts: bool,
-    /// Whether followers acknowledge the transactions of the history one by one, before they acknowledge the whole
-    /// history, as some Java releases do.
+    /// Whether followers acknowledge each transaction of the history before acknowledging the history as a whole, as
+    /// some Java releases do.
     acknowledges_early: bool,
     /// Whether leaders send commits to followers that do not serve clients yet, as Java leaders do.
     commits_early: bool,
     /// Whether notifications may be lost, duplicated and delayed.
     loses_notifications: bool,
-    /// A learner whose connection will break, and the number of packets from the leader that still arrive before that.
+    /// A learner whose connection is set to break, and how many more packets it receives from the leader first.
     cut_after: Option<(usize, u64)>,
 }
 
@@ -276,8 +277,8 @@ impl World {
             has_clients: true,
             cuts_at_epoch_starts: false,
             acknowledges_early: false,
-            // In every second run, leaders also send commits to followers that do not serve clients yet. Followers must
-            // work with and without these commits.
+            // In every other run, leaders also send commits to followers that are not serving clients yet. Followers
+            // must work with and without these commits.
             commits_early: seed % 2 == 1,
             loses_notifications: false,
             cut_after: None,

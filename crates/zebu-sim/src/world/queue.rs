@@ -7,8 +7,8 @@ use super::Event;
 
 /// Future events, ordered by time. Events in the same millisecond are ordered by serial number.
 ///
-/// The heap contains only the time, the serial number and the index of each event. Moving whole events within the heap
-/// would take longer than ordering them.
+/// The heap holds only each event's time, serial number and index. Moving whole events around in the heap would cost
+/// more than the comparisons.
 #[derive(Default)]
 pub(super) struct Queue {
     order: BinaryHeap<Reverse<(u64, u64, usize)>>,

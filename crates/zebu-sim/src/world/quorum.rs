@@ -13,9 +13,9 @@ use crate::server::{Dump, received};
 /// Maximum number of packets that a server reads from a connection at a time.
 const JOINED_MAX: usize = 16;
 
-/// A connection between a learner and the server that it learns from.
+/// A connection between a learner and the server it follows.
 pub(super) struct Link {
-    /// The leader, or the follower from which an observer learns.
+    /// The leader, or the follower that feeds an observer.
     pub(super) leader: Side,
     pub(super) learner: Side,
     /// The learner's number for this connection.
@@ -27,9 +27,9 @@ pub(super) struct Link {
     /// Arrival time of the last message to the learner (index 0) and to the leader (index 1). Later messages must not
     /// arrive earlier.
     last: [u64; 2],
-    /// Packets that wait until the tree has been sent. `None` if no tree is being sent.
+    /// Packets held back until the tree has been sent. `None` if no tree is being sent.
     after_tree: Option<Vec<Packet>>,
-    /// Sessions for which the learner has sent a REVALIDATE request but has not received an answer yet, oldest first.
+    /// Sessions with an unanswered REVALIDATE request from the learner, oldest first.
     revalidating: VecDeque<SessionId>,
     pub(super) wrong: WrongLink,
 }
@@ -278,8 +278,8 @@ impl World {
         }
     }
 
-    /// Checks that a learner receives the answers to its REVALIDATE requests in the order of the requests. Java
-    /// followers with observers depend on this order.
+    /// Checks that a learner's REVALIDATE requests are answered in order. Java followers that serve observers depend on
+    /// this ordering.
     fn revalidation_answered(&mut self, id: LearnerId, session: SessionId) -> Outcome<()> {
         let Some(link) = self.conns.get_mut(&id).filter(|_| self.plan.bug.is_none()) else {
             return Ok(());
@@ -375,7 +375,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection without notifying the end `by`. The other end is notified.
+    /// Breaks a connection. The side given in `by` is not notified, but its peer is.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

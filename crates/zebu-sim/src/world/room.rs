@@ -7,11 +7,10 @@ use zebu_node::Stopped;
 use super::*;
 use crate::server::Machine;
 
-/// Virtual time within which a server with room on its disk must become leader. This can take more than ten minutes,
-/// because a server that is elected again shortly after it has handed over its leadership may lead for up to ten
-/// minutes.
+/// Virtual time within which a server with free disk space must become leader. This can exceed ten minutes, because a
+/// server re-elected shortly after a handover may stay leader for up to ten minutes.
 const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
-/// Virtual time after which a leader counts as permanent. It is longer than a handover and the election that follows.
+/// Virtual time after which a leader is considered stable. Longer than a handover plus the election that follows.
 const REST_MS: u64 = 5000;
 
 /// Times of the latest write and the latest change of leader.
@@ -61,9 +60,9 @@ impl World {
         }
     }
 
-    /// Checks how the ensemble handles nearly full disks in the absence of other faults. If any voter's disk has room,
-    /// such a voter must become leader. If no disk has room, the leader must stop changing. As soon as the disks have
-    /// room again, the ensemble must accept writes.
+    /// Checks how the ensemble handles nearly full disks when there are no other faults. If any voters have free disk
+    /// space, one of them must become leader. If none do, leadership must still settle. As soon as there is space
+    /// again, the ensemble must accept writes.
     pub(super) fn check_room(&mut self) -> Outcome<()> {
         let all = 0..self.servers.len();
         let voters: Vec<usize> = all.clone().filter(|index| self.is_voter(*index)).collect();
@@ -97,8 +96,7 @@ impl World {
         self.until_written()
     }
 
-    /// Checks that a leader whose disk is nearly full accepts no writes. It may accept them only while it hands over
-    /// its leadership.
+    /// Checks that a leader with a nearly full disk accepts no writes, except during a leadership handover.
     fn check_refusals(&mut self) -> Outcome<()> {
         let (begun, hand_overs) = (self.now, self.report.hand_overs);
         while self.now < begun + 2000 {

@@ -16,7 +16,7 @@ use super::*;
 /// [`Violation`].
 pub struct Ensemble {
     world: World,
-    /// For each server, by index, the client that connects only to this server.
+    /// Maps each server's index to the client that connects only to that server.
     clients: BTreeMap<usize, usize>,
     /// Recorded notifications to deliver a second time: sender, receiver and content.
     doubled: Vec<(usize, usize, Vec<u8>)>,
@@ -256,8 +256,8 @@ impl Ensemble {
         processes.for_each(|process| process.member.peer_mut().put_in(faults));
     }
 
-    /// Makes followers acknowledge the transactions of a history one by one, before they acknowledge the whole history,
-    /// as some Java releases do.
+    /// Makes followers acknowledge each transaction of a history before acknowledging the history as a whole, as some
+    /// Java releases do.
     pub fn acknowledge_early(&mut self) {
         self.world.acknowledges_early = true;
         let processes = self
@@ -306,7 +306,7 @@ impl Ensemble {
         (0..self.world.servers.len()).filter(is_member).collect()
     }
 
-    /// Requests a membership change from a server. Returns whether the server leads and has accepted the request. An
+    /// Asks a server for a membership change. Returns whether the server is the leader and accepted the request. An
     /// accepted change may still fail.
     ///
     /// # Errors
@@ -383,8 +383,8 @@ impl Ensemble {
         self.world.fail_disk_after(index, operations, fault);
     }
 
-    /// Asks a server to create a node. No client waits for the reply. Returns whether the server leads and has accepted
-    /// the request.
+    /// Asks a server to create a node, with no client waiting for the reply. Returns whether the server is the leader
+    /// and accepted the request.
     ///
     /// # Errors
     /// Returns the first violation of an invariant.
@@ -397,7 +397,7 @@ impl Ensemble {
         self.world.write_at(side, request.op(), request.body())
     }
 
-    /// Makes the client of a server send a `sync` and a read, if it is connected. A stale result is a violation.
+    /// Makes a server's client, if connected, send a `sync` and a read. A stale result is a violation.
     ///
     /// # Errors
     /// Returns the first violation of an invariant.

@@ -12,8 +12,8 @@ use crate::server::{Conditions, Machine, Step, Stop};
 
 /// `maxSessionTimeout` in the simulated servers.
 pub(super) const SESSION_MS_MAX: i32 = 600_000;
-/// Number of transactions by which a leader may exceed the limit of the zxid counter while it hands over its
-/// leadership. Its own clients may still request transactions during that time.
+/// Number of transactions by which a leader may overshoot the zxid counter limit during a handover, when its own
+/// clients can still submit writes.
 const COUNTER_SLACK: u32 = 40;
 /// Maximum number of consecutive turns without a pause. A server that exceeds it is in a busy loop.
 const RESTLESS_TURNS_MAX: u32 = 50;
@@ -55,8 +55,8 @@ impl World {
         }
     }
 
-    /// Passes an event to a server's member. The member then does the resulting work, either immediately or slightly
-    /// later, so that it can handle several events together.
+    /// Passes an event to a server's member. The member does the resulting work either immediately or after a short
+    /// delay that lets it batch several events.
     pub(super) fn act(
         &mut self,
         side: Side,
@@ -109,8 +109,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // This call may come from an operator while the server is still busy. If so, do not shorten the time for which
-        // the server is busy: later messages would overtake those that are already waiting.
+        // An operator may trigger this call while the server is still busy. Do not shorten the busy period in that
+        // case, or later messages would overtake those already waiting.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps {
@@ -288,8 +288,9 @@ impl World {
                     self.checker.serves(sid, last, state)
                 }
             }
-            // A leader that completes its own removal from the ensemble no longer serves clients, but its history is
-            // committed. Its followers may serve clients until it stops, so the checker must know this leader.
+            // A leader that has completed its own removal from the ensemble no longer serves clients, but its history
+            // is committed. The checker must still know about this leader, because the followers may serve clients
+            // until the leader stops.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
                 self.checker.established(epoch, sid, last, state)
             }
@@ -341,7 +342,7 @@ impl World {
         })
     }
 
-    /// Reads from the log the transactions that a learner lacks. Sometimes reports that there are too many to send.
+    /// Reads a learner's missing transactions from the log. Sometimes reports that there are too many to send.
     pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
         let is_too_much = read.may_be_declined && self.random.once_in(2);
         let is_long = self.random.once_in(2);
@@ -384,8 +385,8 @@ impl World {
 
     // Requests.
 
-    /// Handles a request for a session. If the server leads and has decided to close this session, informs the checker:
-    /// the server may refuse the session before it proposes the transaction that closes the session.
+    /// Handles a request for a session. If the server is the leader and has decided to close the session, notifies the
+    /// checker, because the leader may refuse the session before proposing the close.
     pub(super) fn note_end(&mut self, side: Side, session: SessionId) {
         let Some(process) = self.process_of(side) else { return };
         let node = process.member.node_mut();
@@ -397,8 +398,8 @@ impl World {
         }
     }
 
-    /// Sends a write to a server as if a learner had forwarded it. No client waits for the reply. Only scenarios use
-    /// this function. Returns whether the server leads and has accepted the write.
+    /// Sends a write to a server as if a learner had forwarded it, with no client waiting for the reply. Used only by
+    /// scenarios. Returns whether the server is the leader and accepted the write.
     pub(super) fn write_at(&mut self, side: Side, op: OpCode, body: &[u8]) -> Outcome<bool> {
         self.write_as(side, &[], op, body)
     }

@@ -15,8 +15,8 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// Set when the leader starts to send the learner the missing transactions. Contains the number of the current
-    /// call, and a time. Until that time, later calls send this learner no transactions.
+    /// Set when the leader starts sending the learner its missing transactions. Holds the current call's sequence
+    /// number and a deadline. Until the deadline, later calls send no transactions to this learner.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -83,8 +83,8 @@ impl World {
         false
     }
 
-    /// Lets the fault injected into the leader drop a message from a learner. Returns whether the leader should still
-    /// process the message.
+    /// Gives a fault injected into the leader a chance to drop a learner's message. Returns whether the leader should
+    /// still process the message.
     pub(super) fn filter_from_learner(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
         let bug = self.plan.bug;
         let Some(link) = self.conns.get_mut(&id) else {
@@ -95,7 +95,7 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The leader assumes that this message acknowledges the whole history. If it acknowledges only a
+                    // The leader takes this message as acknowledging the whole history. If the message was really for a
                     // single transaction, the leader later ignores the real acknowledgement of the history.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
@@ -106,8 +106,8 @@ impl World {
         true
     }
 
-    /// Lets the fault injected into the learner change or drop a message from its leader. Returns whether the learner
-    /// should still process the message.
+    /// Gives a fault injected into the learner a chance to change or drop the leader's message. Returns whether the
+    /// learner should still process the message.
     pub(super) fn filter_from_leader(
         &mut self,
         id: LearnerId,

@@ -4,8 +4,7 @@ use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan};
 
 use crate::{holds, plan, with_seeds, write};
 
-/// A follower that lags behind receives the leader's history. In each run, the follower's disk fails at a different
-/// operation.
+/// A lagging follower receives the leader's history. In each run, the follower's disk fails at a different operation.
 #[test]
 fn crashes_between_the_durable_steps_of_a_history() {
     for operation in 0..40 {
@@ -51,8 +50,8 @@ fn disks_fail_at_each_operation() {
     }
 }
 
-/// A new leader and its followers save its epoch. In each run, a crash interrupts them at a different moment, so that
-/// some epochs are saved and others are not.
+/// A new leader and its followers save the new epoch. In each run, a crash interrupts them at a different moment, so
+/// that only some of the epochs are saved.
 #[test]
 fn crashes_between_the_files_of_the_epochs() {
     for operation in 0..30 {
@@ -99,9 +98,8 @@ fn the_power_of_all_fails() {
     );
 }
 
-/// A follower's disk is slower than those of the other servers, so the follower applies transactions before they are in
-/// its own log. It still takes snapshots, but completes each one only when all of its transactions are durable in the
-/// log.
+/// A follower has a slower disk than the other servers, so it applies transactions before they are in its own log. It
+/// still takes snapshots, but completes a snapshot only once all the transactions in it are durable in the log.
 #[test]
 fn a_follower_with_a_slow_disk_takes_snapshots_under_load() {
     with_seeds(|seed| {
@@ -186,8 +184,8 @@ fn leaders_on_nearly_full_disks_make_way_for_the_only_server_with_room() {
     }
 }
 
-/// A server's disk is stalled, but the other servers commit transactions without it. The server leaves the ensemble
-/// before its memory is full of transactions that wait for the disk.
+/// A server's disk stalls, and the other servers commit transactions without it. The server drops out of the ensemble
+/// before unlogged transactions fill its memory.
 #[test]
 fn a_server_whose_disk_stands_still_makes_way_for_others() {
     let plan = Plan {
@@ -216,11 +214,11 @@ fn a_server_whose_disk_stands_still_makes_way_for_others() {
     }
 }
 
-/// An operator stops a learner while clients of the leader write continuously. Whenever the learner's disk has written
-/// some proposals, more have already arrived. The learner must stop soon nevertheless.
+/// An operator stops a learner while the leader's clients write continuously. New proposals keep arriving before the
+/// learner's disk has finished the previous ones, but the learner must still stop promptly.
 #[test]
 fn a_learner_ends_soon_although_clients_of_others_write() {
-    /// Time that the learner's disk needs for each write.
+    /// How long each write to the learner's disk takes.
     const FLUSH_MS: u64 = 60;
     let plan = Plan {
         observers: 1,

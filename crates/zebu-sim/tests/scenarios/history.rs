@@ -87,7 +87,7 @@ fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) 
     assert_eq!(ensemble.acknowledged(), acknowledged);
     let new = ensemble.leader_except(Some(old))?;
     write(&mut ensemble, new, alone.next)?;
-    // The old leader steps down and starts an election, in which no other server takes part.
+    // The old leader steps down and starts an election that no other server joins.
     ensemble.run_for(4000)?;
     if alone.takes_snapshot {
         ensemble.snapshot(old)?;
@@ -146,8 +146,8 @@ fn the_target_of_a_truncation_is_not_there() {
 }
 
 /// A leader logs the first transaction of its epoch, which no other server receives, and restarts as a Java server. Its
-/// log does not contain the last committed transaction, either because nothing was committed or because the server
-/// received that transaction in a snapshot.
+/// log lacks the last committed transaction, either because nothing was committed or because the committed transaction
+/// arrived in a snapshot.
 #[test]
 fn a_java_server_never_keeps_what_it_logged_alone() {
     for has_snapshot in [false, true] {
@@ -167,7 +167,7 @@ fn a_java_server_never_keeps_what_it_logged_alone() {
                 while !ensemble.serves(2) {
                     ensemble.run_for(100)?;
                 }
-                // The last server has the highest id, so it is elected by a server with the same history.
+                // The last server has the highest id, so a server with the same history votes for it.
                 let other = ensemble.leader()?;
                 ensemble.crash(other, false);
                 old = ensemble.leader_except(Some(other))?;
@@ -219,7 +219,7 @@ fn connections_end_at_each_packet_of_a_synchronization() {
     }
 }
 
-/// When the zxid counter reaches its end, the leader hands over its leadership without a long interruption.
+/// When the zxid counter runs out, the leader hands over leadership without a long interruption.
 #[test]
 fn the_counter_ends() {
     let plan = Plan {

@@ -4,7 +4,7 @@ use zebu_sim::Ensemble;
 
 use crate::{plan, with_seeds, write};
 
-/// A second server runs with the id of an existing member. The two replace each other's connections, but the other
+/// A second server runs with an existing member's id. The two keep displacing each other's connections, but the other
 /// servers continue to work.
 #[test]
 fn two_servers_with_one_id() {
@@ -24,7 +24,7 @@ fn two_servers_with_one_id() {
     });
 }
 
-/// A server starts with the files of another server that has the whole history. No data is lost.
+/// A server starts with another server's files, which contain the whole history. No data is lost.
 #[test]
 fn a_server_with_the_files_of_another_one() {
     for of_leader in [false, true] {

@@ -25,7 +25,7 @@ enum Failing {
     Keeper(u64),
 }
 
-/// Requests a membership change. The server given by `failing` fails `ms` after the request.
+/// Requests a membership change, and makes the server given by `failing` fail `ms` milliseconds later.
 fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, changing())?;
     ensemble.run_for(1500)?;
@@ -83,9 +83,9 @@ fn every_kind_of_change_while_somebody_fails() {
     }
 }
 
-/// The leader fails when only one follower has received a membership change. If the follower survives, the change is
-/// completed. If the follower fails, too, the other servers continue without the change, and the leader and the
-/// follower discard it when they return.
+/// The leader fails when only one follower has received a membership change. If that follower survives, the change
+/// completes. If it fails too, the other servers continue without the change, and both failed servers discard the
+/// change when they return.
 #[test]
 fn a_change_that_a_minority_has() {
     for follower_is_lost in [true, false] {
@@ -146,8 +146,8 @@ fn the_leader_leaves_and_its_successor_is_dead() {
     }
 }
 
-/// An operator writes the initial configuration of a server that joins. This configuration need not list all members.
-/// Because it has no version, the committed configuration replaces it.
+/// An operator writes a joining server's initial configuration, which need not list all members. It has no version, so
+/// the committed configuration replaces it.
 #[test]
 fn joiners_with_lists_that_are_wrong_or_not_whole() {
     for lists in [
@@ -202,10 +202,9 @@ fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
     });
 }
 
-/// A server with an empty disk is about to join. The first server that it reaches is an observer that was down during
-/// the last changes. In the observer's configuration, the joining server is the only voter. So neither of the two knows
-/// another voter, and both must learn the current configuration from other observers. In Java ZooKeeper, neither would
-/// find the ensemble again.
+/// A server with an empty disk is about to join. The first server it reaches is an observer that missed the latest
+/// changes, and whose configuration lists the joining server as the only voter. Neither knows any other voter, so both
+/// must learn the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
 #[test]
 fn a_joiner_that_hears_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {

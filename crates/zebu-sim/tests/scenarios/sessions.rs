@@ -27,7 +27,7 @@ fn a_session_expires_while_leaders_change() {
                 ensemble.has_node(next, "/mine") || crash_ms >= 2000,
                 "it lives on under the next leader"
             );
-            // Under the new leader, the session starts again with its full timeout, rounded up to whole ticks.
+            // The new leader resets the session to its full timeout, rounded up to whole ticks.
             ensemble.run_for(4000)?;
             let leader = ensemble.leader()?;
             assert!(!ensemble.has_node(leader, "/mine"));
@@ -70,7 +70,7 @@ fn a_client_comes_back_when_its_session_expires() {
 fn a_client_moves_with_requests_on_their_way() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        // Every second client restarts its xids on each connection.
+        // Every other client restarts its xids on each connection.
         let clients: Vec<usize> = (0..6).map(|_| ensemble.client(0, 4000)).collect();
         for client in &clients {
             ensemble.until_connected(*client)?;
@@ -139,8 +139,8 @@ fn a_session_ends_with_creates_on_their_way() {
     }
 }
 
-/// A client closes its session and reconnects to the leader. The leader may refuse the session as soon as it has
-/// decided to close it, even before it has proposed the transaction that does this.
+/// A client closes its session and reconnects to the leader. The leader may refuse the session as soon as it decides to
+/// close it, even before proposing the closing transaction.
 #[test]
 fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
     with_seeds(|seed| {
@@ -152,8 +152,8 @@ fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
             let client = ensemble.client((leader + 1) % 3, 30_000);
             ensemble.until_connected(client)?;
             let session = ensemble.session(client);
-            // The leader reads all of these requests in one turn. So it sends the refusal to one client together with
-            // the reply to another.
+            // The leader reads all these requests in one turn, so one client's refusal goes out together with another
+            // client's reply.
             ensemble.pause(leader, 40);
             ensemble.ask(client, &[Op::Close]);
             ensemble.run_for(15)?;
@@ -202,7 +202,7 @@ fn a_local_session_becomes_global() {
     }
 }
 
-/// A client creates sequential nodes. In between, it sends multis, some of which fail in the middle. In each run, a
+/// A client creates sequential nodes, interleaved with multis, some of which fail partway through. In each run, a
 /// server loses power at a different moment.
 #[test]
 fn multis_that_fail_between_sequential_creates() {

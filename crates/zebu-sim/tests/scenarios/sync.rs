@@ -61,8 +61,8 @@ fn a_tree_that_changes_while_it_is_sent() {
     }
 }
 
-/// A server has received the whole tree, so its log lacks the older transactions. It becomes leader, and must
-/// synchronize a server that needs some of them.
+/// A server has received the whole tree, so its log lacks the older transactions. It then becomes leader and must
+/// synchronize a server that needs some of those transactions.
 #[test]
 fn a_log_with_a_hole_is_not_sent_across_it() {
     let scenario = |seed: u64, plan: Plan| {
@@ -92,7 +92,7 @@ fn a_log_with_a_hole_is_not_sent_across_it() {
     holds(plan(5), scenario, &[Bug::HoleInLogOnDisk]);
 }
 
-/// A follower returns while the leader continuously proposes and commits transactions. So some of them arrive before
+/// A follower returns while the leader is continuously proposing and committing transactions, so some arrive before
 /// `NEWLEADER`, some after it, and some around `UPTODATE`.
 fn comes_back_under_load(seed: u64, plan: Plan) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, plan)?;
@@ -121,8 +121,8 @@ fn proposals_and_commits_around_newleader() {
     );
 }
 
-/// Followers of some Java releases acknowledge the transactions of a history one by one, before they acknowledge the
-/// whole history.
+/// In some Java releases, followers acknowledge each transaction of a history before acknowledging the history as a
+/// whole.
 #[test]
 fn acknowledgements_come_before_that_of_newleader() {
     let scenario = |seed: u64, plan: Plan| {

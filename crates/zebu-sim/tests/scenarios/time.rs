@@ -27,9 +27,9 @@ fn a_leader_that_is_cut_off_answers_no_sync() {
     holds(plan(3), scenario, &[Bug::SyncUnconfirmed]);
 }
 
-/// Server A leads but is isolated, and does not know that B has replaced it. Then B fails, and an old notification from
-/// B, which still names A as the leader, is delivered again. So C tries to return to A, although C has already promised
-/// to follow a later epoch and has transactions from that epoch.
+/// Leader A is isolated and does not know that B has replaced it. B then fails, and one of its old notifications, still
+/// naming A as leader, is redelivered. As a result, C tries to return to A, although C has already promised to follow a
+/// later epoch and has transactions from that epoch.
 #[test]
 fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -107,7 +107,7 @@ fn a_slow_follower() {
     });
 }
 
-/// A server whose weight is zero follows, but never leads.
+/// A server with zero weight can follow, but never becomes leader.
 #[test]
 fn groups_and_a_server_without_weight() {
     with_seeds(|seed| {
@@ -226,8 +226,8 @@ fn voters_leave_a_leader_before_its_epoch_begins() {
     }
 }
 
-/// A follower needs almost all of `initLimit`, or more, to receive and log the history. At first, the ensemble serves
-/// clients without this follower. Eventually, the follower joins.
+/// A follower takes close to or longer than `initLimit` to receive and log the history. The ensemble serves clients
+/// without this follower until it eventually joins.
 #[test]
 fn a_follower_is_slow_to_take_a_history_over() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {
@@ -253,7 +253,7 @@ fn a_follower_is_slow_to_take_a_history_over() {
     }
 }
 
-/// Wall clocks are set ahead and back. This must not matter, because timeouts depend only on the monotonic clock.
+/// Wall clocks jump forward and back. This must have no effect, because timeouts depend only on the monotonic clock.
 #[test]
 fn wall_clocks_are_set() {
     with_seeds(|seed| {

@@ -1,4 +1,4 @@
-//! Tests observers, and members that were stopped for a while, with and without their data.
+//! Tests how observers and restarted members catch up, with and without their data.
 
 use std::time::{Duration, Instant};
 use std::{fs, thread};
@@ -133,11 +133,11 @@ fn members_count_elections_and_messages() {
     at_least_one(follower, &of_learner);
 }
 
-/// One member was forgotten when the others were emptied or restored from a backup. If this member won an election,
-/// everything written since then would be lost.
+/// One member was overlooked when the others were wiped or restored from a backup. If it won an election, everything
+/// written since would be lost.
 #[test]
 fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
-    /// How long the test watches the leader. Without protection, the forgotten member would replace the leader within
+    /// How long the test watches the leader. Without protection, the overlooked member would replace the leader within
     /// this time.
     const WATCHED: Duration = Duration::from_secs(2);
     let mut members = Members::start(3, |_| {});

@@ -16,7 +16,7 @@ fn with_full_disks(full: &'static [i64]) -> Members {
 
 #[test]
 fn leader_with_a_full_disk_makes_way_for_another_server() {
-    // If several servers have the same history, the server with the highest number becomes the leader.
+    // Among servers with the same history, the one with the highest id becomes the leader.
     let members = with_full_disks(&[3]);
     members.until_mode(3, "follower");
     let mut client = members.client(3, 30_000);
@@ -27,8 +27,8 @@ fn leader_with_a_full_disk_makes_way_for_another_server() {
 #[test]
 fn ensemble_whose_disks_are_all_full_refuses_writes_and_serves_reads() {
     let members = with_full_disks(&[1, 2, 3]);
-    // The servers first pass the leadership to each other, and every change disconnects the clients. Try again until
-    // this has stopped.
+    // At first, leadership passes from server to server, and each change disconnects the clients. Retry until it
+    // settles.
     let mut refused = Vec::new();
     until("writes are refused on all servers", || {
         refused = members

@@ -21,8 +21,8 @@ pub(crate) struct Members {
     members: Vec<Member>,
     membership: QuorumConfig,
     configure: Configure,
-    /// Number of members in the initial configuration, if the configuration can change. Every server then stores the
-    /// configuration in files. `None` if the configuration cannot change.
+    /// Number of members in the initial configuration, or `None` if the configuration is static. With a dynamic
+    /// configuration, every server stores it in files.
     first: Option<usize>,
 }
 
@@ -113,7 +113,7 @@ impl Members {
         self.members[number - 1].dir.path()
     }
 
-    /// Returns the line that describes this member as a voter in the ensemble's configuration.
+    /// Returns this member's line in the ensemble configuration, with the role of voter.
     pub(crate) fn line(&self, number: usize) -> String {
         let addresses = self.addresses(number);
         let client = self.members[number - 1].client;
@@ -130,7 +130,7 @@ impl Members {
         1..=self.members.len()
     }
 
-    /// Adds a configuration change for all members that are started later.
+    /// Adds a configuration change that applies to all members started from now on.
     pub(crate) fn configure(&mut self, more: impl Fn(&mut Config) + 'static) {
         let before = std::mem::replace(&mut self.configure, Box::new(|_| {}));
         self.configure = Box::new(move |config| {

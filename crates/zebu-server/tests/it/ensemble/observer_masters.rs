@@ -20,7 +20,7 @@ const EPHEMERAL: i32 = 1;
 /// Server id of the observer. The three voters have lower ids.
 const OBSERVER: usize = 4;
 
-/// Starts three voters that accept observers on a separate port, and an observer.
+/// Starts one observer and three voters. The voters accept observers on a separate port.
 fn start(configure: impl Fn(&mut Config) + 'static) -> Members {
     start_at(free_port(), configure)
 }
@@ -82,7 +82,7 @@ fn an_observer_learns_from_a_follower() {
     for (index, other) in others.iter_mut().enumerate() {
         assert_eq!(other.call(op::SYNC, &path("/")).err, code::OK);
         assert_eq!(exists(other, "/by-observer"), code::OK);
-        // The follower must distinguish syncs that its own clients send from syncs that the observer's clients send.
+        // The follower must distinguish its own clients' syncs from those of the observer's clients.
         let node = format!("/n{index}");
         other.create(&node, b"", 0);
         assert_eq!(client.call(op::SYNC, &path("/")).err, code::OK);
@@ -169,7 +169,7 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
 #[test]
 fn an_observer_switches_to_another_follower_or_else_to_the_leader() {
     let mut members = start(|config| {
-        // Time limit for the observer's search for a follower, in ticks.
+        // How long the observer searches for a follower, in ticks.
         config.ensemble.connect_to_learner_master_limit_ticks = NonZeroU32::new(5);
     });
     let leader = members.leader();
@@ -312,7 +312,7 @@ fn observer_info(sid: i64) -> Vec<u8> {
     .to_vec()
 }
 
-/// Returns all messages that an observer whose history ends at `last_zxid` sends before it begins to follow.
+/// Returns the messages an observer sends before it starts following. The observer's history ends at `last_zxid`.
 fn following(sid: i64, last_zxid: Zxid) -> Vec<u8> {
     let ack_epoch = LearnerMessage::<&[u8]>::AckEpoch {
         last_zxid,
@@ -330,8 +330,8 @@ fn last_zxid(members: &Members, number: usize) -> Zxid {
     Zxid(i64::from_str_radix(zxid.unwrap(), 16).unwrap())
 }
 
-/// A client sends a write to an observer. Then it moves to the follower that sends transactions to the observer, and
-/// writes a newer value there. Only then does the observer forward the older write.
+/// A client sends a write to an observer, then moves to the follower that feeds the observer and writes a newer value
+/// there. Only then does the observer forward the older write.
 #[test]
 fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
     let port = free_port();

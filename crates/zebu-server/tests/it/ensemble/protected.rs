@@ -114,8 +114,8 @@ impl Writer {
     }
 }
 
-/// Restarts the members of an ensemble one after another with each of these configurations, while a client writes.
-/// Afterwards, all acknowledged writes must still be there.
+/// Does a rolling restart of the ensemble for each of these configurations while a client writes. All acknowledged
+/// writes must survive.
 fn change_under_writes(steps: Vec<Configure>) {
     let mut members = Members::start(3, |_| {});
     let writer = Writer::start(members.all().map(|number| members.address(number)).collect());
@@ -195,7 +195,7 @@ fn names_in_certificates_are_checked_only_if_asked_for() {
     pass_a_write(&members, 1, 2, "/with-the-right-name");
 }
 
-/// Writes a JAAS file that contains one user for all members.
+/// Writes a JAAS file with a single user shared by all members.
 fn jaas(dir: &Path, password: &str) -> PathBuf {
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
     let path = dir.join(password);
@@ -256,8 +256,8 @@ fn ensemble_begins_to_authenticate_one_server_at_a_time_under_writes() {
     change_under_writes(steps.map(step).into());
 }
 
-/// Starts an ensemble that requires SASL between its servers. The third member first starts with the configuration from
-/// `configure` and must not be able to join. With the correct configuration, it must join.
+/// Starts an ensemble that requires SASL between servers. The third member must fail to join with the configuration
+/// from `configure`, and then succeed with the correct configuration.
 fn refuse_to_join(configure: impl FnOnce(&Path) -> Configure) {
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::with_observers(3, 0, authenticate(jaas(dir.path(), "secret"), true, true));

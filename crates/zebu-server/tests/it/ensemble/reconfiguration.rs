@@ -165,7 +165,7 @@ fn a_joining_member_may_restart_before_it_is_added() {
     let mut client = members.client(members.leader(), 30_000);
     client.create("/a", b"", 0);
     for _ in 0..2 {
-        // The joining member starts with the current list of servers, which does not contain this member yet.
+        // The joining member starts with the current server list, which does not include it yet.
         members.run(4);
         members.until_mode(4, "follower");
         members.stop(4);
@@ -322,7 +322,7 @@ fn invalid_changes_are_refused() {
     assert_eq!(reconfig(&mut client, Some("nonsense"), None).err, BAD_ARGUMENTS);
     let two_addresses = "server.4=127.0.0.1:1:2|127.0.0.1:3:4:observer;5";
     assert_eq!(reconfig(&mut client, Some(two_addresses), None).err, BAD_ARGUMENTS);
-    // After the refusal, the server must not wait for the refused change: it must still handle other requests.
+    // The server must not keep waiting for the refused change; it must still handle other requests.
     client.create("/a", b"", 0);
     assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
 }
@@ -349,7 +349,7 @@ fn with_an_observer_that_writes_no_log() -> Members {
     members
 }
 
-/// Writes a newer configuration to the files of a stopped member. In this configuration, the observers are voters.
+/// Updates a stopped member's files with a newer configuration that makes the observers voters.
 fn make_observers_vote(dir: &Path) {
     let file = dir.join("zoo.cfg");
     let text = fs::read_to_string(&file).unwrap();
@@ -364,7 +364,7 @@ fn make_observers_vote(dir: &Path) {
     fs::write(&file, text.replace(before, &after)).unwrap();
 }
 
-/// Restarts these members. Then checks that member 4 still has the transactions that it had only in memory as an
+/// Restarts these members, then checks that member 4 still has the transactions it held only in memory while it was an
 /// observer.
 fn has_all_on_disk(members: &mut Members, numbers: &[usize]) {
     for number in numbers {

@@ -14,7 +14,7 @@ use crate::support::{Client, Handshake, create, op, path, set_data, until};
 
 /// Timeout of sessions that must not expire.
 const LONG_MS: i32 = 60_000;
-/// Timeout of sessions that must expire, but not before the client has sent some requests.
+/// Timeout for sessions that are meant to expire. It is long enough for the client to send a few requests first.
 const SHORT_MS: i32 = 3000;
 const EPHEMERAL: i32 = 1;
 
@@ -39,8 +39,8 @@ fn try_exists(members: &Members, number: usize, node: &str) -> Option<i32> {
     Some(err)
 }
 
-/// Regression test (found by the simulator): the leader made a sync wait for a write that came after it. It answered
-/// this write before the sync, and panicked.
+/// Regression test (found by the simulator): the leader made a sync wait for a later write, answered the write first,
+/// and panicked.
 #[test]
 fn a_leader_answers_a_sync_before_a_write_sent_with_it() {
     let members = Members::start(3, |_| {});
@@ -131,8 +131,8 @@ fn late_requests_from_the_previous_server_of_a_session_are_refused() {
     }
 }
 
-/// Some clients restart their request numbers on each connection. A request that is still in flight from an earlier
-/// connection can then have the same number as a new one.
+/// Some clients restart their xids on each connection, so a request still in flight from an earlier connection can have
+/// the same xid as a new request.
 #[test]
 fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     const MOVES: usize = 200;
@@ -155,7 +155,7 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
         let requests: Vec<_> = nodes.iter().map(|node| create(node, b"", 0)).collect();
         let requests: Vec<_> = requests.iter().map(|body| (op::CREATE, &body[..])).collect();
         client.send_together(&requests);
-        // On every second connection, the client disconnects before it has received all replies.
+        // On every other connection, the client disconnects before it has received all replies.
         let wanted = if at % 2 == 0 { REQUESTS } else { at % 3 };
         for node in nodes.iter().take(wanted) {
             // A late request from the previous connection may cause the server to close this connection.
@@ -169,7 +169,7 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     assert!(answered > MOVES * REQUESTS / 4, "{answered}");
 }
 
-/// The late request comes from an old connection. It arrives after the session's new connection was closed.
+/// A late request arrives on a session's old connection after its new connection has closed.
 #[test]
 fn a_late_request_is_refused_after_its_session_moved_to_the_leader_and_disconnected() {
     let members = Members::start(3, |_| {});
@@ -272,7 +272,7 @@ fn check_last_reports(configure: impl Fn(&mut Config) + 'static) {
     const CLIENTS: usize = 8;
     let mut members = Members::start(3, move |config| {
         configure(config);
-        // A stopping leader may take up to one tick to complete its work. Use long ticks, because on a busy disk a single
+        // A stopping leader gets up to one tick to finish its work. Use long ticks, because on a busy disk a single
         // write may take as long as a normal tick.
         config.tick_time_ms = 5000;
     });

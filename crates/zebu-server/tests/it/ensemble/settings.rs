@@ -61,7 +61,7 @@ fn an_observer_can_be_configured_to_write_no_log() {
         write_much(&mut client, part);
         until_shown(&members, OBSERVER, &format!("/{part}599"));
         assert!(!has_log(&members, OBSERVER), "{:?}", members.files(OBSERVER));
-        // The observer continues with the tree in its memory. After a restart, it receives the tree from the leader.
+        // The observer keeps its tree only in memory, so after a restart it gets the tree from the leader.
         members.stop(OBSERVER);
         client.create(&format!("/{part}"), b"", 0);
         members.run(OBSERVER);

@@ -171,8 +171,8 @@ impl Client {
         Some(client)
     }
 
-    /// Resumes the session on a new connection to the same or another server. Like most clients, continues the request
-    /// numbers of the previous connection.
+    /// Resumes the session on a new connection to the same or another server. As in most clients, the xids carry on
+    /// from the previous connection.
     pub(crate) fn renew(&self, address: SocketAddr) -> Option<Self> {
         let mut renewed = Self::with_session(address, self.timeout_ms, self.session, &self.password)?;
         renewed.xid = self.xid + 1000;
@@ -194,7 +194,7 @@ impl Client {
         read(&mut frame).then_some(frame)
     }
 
-    /// Sends a request and returns its request number (xid).
+    /// Sends a request and returns its xid.
     pub(crate) fn send(&mut self, op: i32, body: &[u8]) -> i32 {
         self.send_together(&[(op, body)])[0]
     }
@@ -206,7 +206,7 @@ impl Client {
         self.socket.write_all(&buffer(&frame))
     }
 
-    /// Sends requests in a single write and returns their request numbers (xids).
+    /// Sends requests in a single write and returns their xids.
     pub(crate) fn send_together(&mut self, requests: &[(i32, &[u8])]) -> Vec<i32> {
         let mut bytes = Vec::new();
         let mut xids = Vec::new();
@@ -265,7 +265,7 @@ pub(crate) fn buffer(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Returns the body of a create request, with an ACL that permits everything to all clients.
+/// Returns the body of a create request with an ACL that grants everyone all permissions.
 pub(crate) fn create(path: &str, data: &[u8], flags: i32) -> Vec<u8> {
     let mut body = string(path);
     body.extend(buffer(data));
