@@ -19,7 +19,7 @@ pub trait Connection: Clone {
     /// Returns the connection's id.
     fn id(&self) -> ConnId;
 
-    /// Returns the identities under which the client has authenticated so far.
+    /// Returns the identities that the client has authenticated as so far.
     fn ids(&self) -> Arc<[Id]>;
 
     /// Returns the session of the connection; [`SessionId::NONE`] until the handshake is complete.
@@ -29,7 +29,7 @@ pub trait Connection: Clone {
 /// When to close a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Close {
-    /// Close after the output sent so far has been written.
+    /// Close once all pending output has been written.
     AfterOutput,
     /// Close immediately. Output sent afterwards does not reach the client.
     Now,
@@ -40,8 +40,8 @@ pub enum Close {
 pub struct Answered {
     /// Opcode, as the client sent it.
     pub op: i32,
-    /// Whether the whole request was refused or could not be decoded. `false` for a multi in which only some operations
-    /// were refused, and for a read that returns an error.
+    /// Whether the whole request was refused or could not be decoded. `false` for a multi with individual operations
+    /// refused, and for a read that returns an error.
     pub is_refused: bool,
     /// The client's number for the request.
     pub xid: Xid,
@@ -55,7 +55,7 @@ pub struct Answered {
     pub bytes: usize,
 }
 
-/// Receives the node's output for client connections, and its reports about requests and sessions.
+/// Receives the node's output for client connections, along with request and session events.
 pub trait Outputs<C> {
     /// Appends output to be sent on a connection.
     fn send(&mut self, conn: &C, encode: impl FnOnce(&mut Rope));
@@ -64,19 +64,19 @@ pub trait Outputs<C> {
     /// one, has already been appended.
     fn answered(&mut self, conn: &C, answered: Answered);
 
-    /// Like [`Outputs::answered`], for a write that has created the transaction `txn`.
+    /// Like [`Outputs::answered`], but for a write that produced the transaction `txn`.
     fn answered_write(&mut self, conn: &C, answered: Answered, txn: &Txn) {
         let _ = txn;
         self.answered(conn, answered);
     }
 
-    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) has been applied, although its
-    /// connection had already closed. The memory of its request frame (`bytes` bytes) has been freed.
+    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) was applied after its connection
+    /// closed. Its request frame (`bytes` bytes) has been freed.
     fn abandoned(&mut self, bytes: usize);
 
-    /// Reports that the session of a connection still has writes from earlier connections in flight. Until
-    /// [`Outputs::caught_up`] is called, the driver must pass all requests of this connection to the node, so that its
-    /// reads wait for these writes. Called right before [`Outputs::established`].
+    /// Reports that a connection's session still has writes in flight from earlier connections. Until
+    /// [`Outputs::caught_up`] is called, the driver must route all requests on the connection through the node, so that
+    /// reads wait for those writes. Called right before [`Outputs::established`].
     fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }
@@ -92,14 +92,14 @@ pub trait Outputs<C> {
     /// Closes the connection.
     fn close(&mut self, conn: &C, close: Close);
 
-    /// Reports a transaction that has just been applied, before the client gets its reply. Transactions that a server
-    /// applies while it has no leader are not reported, because they may not be committed.
+    /// Reports a newly applied transaction, before the client gets its reply. Transactions applied while the server has
+    /// no leader are not reported, because they may be uncommitted.
     fn applied(&mut self, record: &TxnRecord, outcome: &Outcome) {
         let _ = (record, outcome);
     }
 
-    /// Reports an ephemeral node that was deleted because its session has ended. Only a leader or a standalone server
-    /// reports these nodes, so an ensemble reports each deletion once.
+    /// Reports an ephemeral node that was deleted because its session ended. Only leaders and standalone servers call
+    /// this, so each deletion is reported once per ensemble.
     fn ephemeral_deleted(&mut self, session: SessionId, path: &str) {
         let _ = (session, path);
     }

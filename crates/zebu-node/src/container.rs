@@ -15,8 +15,8 @@ pub struct ContainerConfig {
     pub check_interval_ms: u64,
     /// `znode.container.maxPerMinute`: maximum number of removals per minute.
     pub per_minute_max: u64,
-    /// `znode.container.maxNeverUsedIntervalMs`: time after which a container that never had a child is removed. 0
-    /// means never.
+    /// `znode.container.maxNeverUsedIntervalMs`: how long to keep a container that has never had a child. 0 means
+    /// forever.
     pub never_used_ms_max: i64,
 }
 
@@ -30,13 +30,14 @@ impl Default for ContainerConfig {
     }
 }
 
-/// Number of tree slots examined per call of [`Sweep::search`]. This takes one or two milliseconds if every slot holds a container.
+/// Number of tree slots examined per call to [`Sweep::search`]. A call takes one or two milliseconds if every slot
+/// holds a container.
 const SLOTS_PER_LOOK: u32 = 16_384;
 
 /// Periodically searches the tree for containers and TTL nodes to remove, and returns them one by one.
 pub(crate) struct Sweep {
     config: ContainerConfig,
-    /// The first tree slot that the current search has not examined; `None` between searches.
+    /// The next tree slot to examine; `None` between searches.
     next_slot: Option<u32>,
     next_check: Millis,
     next_removal: Millis,

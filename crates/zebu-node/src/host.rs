@@ -1,4 +1,4 @@
-//! The interface between the node and the server around it: the applied state, the replies and the log.
+//! The interface between the node and its host server, which provides the applied state, the log and reply delivery.
 
 use zebu_proto::Zxid;
 use zebu_tree::Divergence;
@@ -23,7 +23,8 @@ pub trait Host {
     /// Receives the replies.
     type Outputs: Outputs<Self::Conn>;
 
-    /// Maximum number of transactions to apply while the applied state is locked. This limits how long readers wait.
+    /// Maximum number of transactions to apply each time the applied state is locked. This limits how long readers
+    /// wait.
     const APPLIED_AT_ONCE_MAX: usize;
 
     /// Returns the current time.
@@ -38,14 +39,14 @@ pub trait Host {
 
     /// Starts to make a batch durable. The driver passes one batch at a time.
     ///
-    /// Returns the batch if it is already durable. Otherwise the program later reports the batch by calling `logged`.
+    /// Returns the batch if it is already durable. Otherwise the host calls `logged` once the batch is durable.
     ///
     /// # Errors
     /// If the log cannot be written. This error is final.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped>;
 
-    /// Returns whether the disk has room for more client writes. Without room, a server still logs its leader's
-    /// proposals, but accepts no writes as a leader or standalone server.
+    /// Returns whether the disk has room for more client writes. If not, a leader or standalone server refuses writes,
+    /// but a learner still logs its leader's proposals.
     fn has_room(&self) -> bool {
         true
     }
@@ -72,19 +73,19 @@ pub trait Host {
     fn expired(&mut self, session: Expired);
 }
 
-/// Report to the host program after transactions have been applied.
+/// Progress reported to the host after transactions have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The last transaction applied before those that this report covers.
+    /// The last applied transaction before the ones covered by this report.
     pub before: Zxid,
     /// The last transaction that is applied now.
     pub applied: Zxid,
-    /// Number of transactions applied since the start.
+    /// Number of transactions applied since startup.
     pub count: u64,
-    /// Whether a snapshot may begin now. Because other servers may be faster, transactions can be committed and applied
-    /// before they are durable in this server's own log. A snapshot may therefore begin before its last transaction is
-    /// durable here, but must not be completed before that.
+    /// Whether a snapshot may begin now. If other servers are faster, a transaction can be committed and applied before
+    /// it is durable in the local log. A snapshot may begin in that state, but must not complete until its last
+    /// transaction is durable locally.
     pub may_snapshot: bool,
-    /// Number of times that the tree differed from the leader's tree, and the last transaction after which it did.
+    /// How many times the tree has diverged from the leader's, and the most recent divergence.
     pub divergences: (u64, Option<Divergence>),
 }

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use zebu_proto::Zxid;
 use zebu_proto::txn::TxnRecord;
 
-/// Maximum number of bytes that a batch keeps allocated for reuse after a burst of requests.
+/// Maximum capacity, in bytes, that a batch keeps for reuse after a burst of requests.
 pub(crate) const KEPT_BYTES_MAX: usize = 1 << 20;
 
 /// Transactions to be logged, in order. After taking a batch, make its transactions durable before calling
@@ -14,7 +14,7 @@ pub(crate) const KEPT_BYTES_MAX: usize = 1 << 20;
 pub struct LogBatch {
     bytes: Vec<u8>,
     ends: Vec<(Zxid, usize)>,
-    /// Number of transactions that have already been proposed. They are at the start of the batch.
+    /// Number of transactions at the start of the batch that have already been proposed.
     proposed: usize,
     proposed_bytes: usize,
 }
@@ -76,7 +76,7 @@ impl LogBatch {
         self.bytes.len() - start
     }
 
-    /// Appends a serialized transaction that another server sent.
+    /// Appends a serialized transaction received from another server.
     pub(crate) fn push_raw(&mut self, zxid: Zxid, txn: &[u8]) {
         self.bytes.extend_from_slice(txn);
         self.ends.push((zxid, self.bytes.len()));

@@ -7,7 +7,7 @@ use zebu_proto::Value;
 use zebu_proto::client::ReplyHeader;
 use zebu_proto::jute::{Write, begin_frame, end_frame};
 
-/// Minimum length of a value that is shared with the tree. Shorter values are copied.
+/// Minimum length at which a value is shared with the tree instead of copied.
 const SHARED_BYTES_MIN: usize = 8 * 1024;
 
 /// Bytes to be written to a socket. Small values are copied; large ones are shared with the tree.
@@ -19,8 +19,7 @@ pub struct Rope {
     chunk_bytes: usize,
     /// Bytes in the shared chunks.
     shared_bytes: usize,
-    /// Number of chunks removed from the front so far. This number plus a chunk's index is a position that never
-    /// changes.
+    /// Number of chunks removed from the front so far. Adding this to a chunk's index gives a stable position.
     taken: usize,
 }
 
@@ -29,7 +28,7 @@ pub struct Rope {
 pub struct Mark {
     /// Number of chunks before the marked position, including those already removed from the front of the rope.
     chunks: usize,
-    /// Number of bytes between the last of these chunks and the marked position.
+    /// Number of bytes between the last preceding chunk and the marked position.
     tail: usize,
 }
 
@@ -59,7 +58,7 @@ impl Chunk {
 }
 
 /// Returns whether a buffer's capacity is more than four times the number of bytes after `offset`. Buffers grow by
-/// doubling, and reused ones may be far larger than needed.
+/// doubling, and a reused buffer may be far larger than needed.
 fn is_mostly_room(buffer: &Vec<u8>, offset: usize) -> bool {
     (buffer.len() - offset) < buffer.capacity() / 4
 }
@@ -118,8 +117,8 @@ impl Rope {
         }
         self.chunk_bytes += self.tail.len();
         let bytes = if is_mostly_room(&self.tail, 0) {
-            // Copy the few bytes before a large value. Their buffer may be large, and would stay allocated until they
-            // are sent.
+            // Copy the few bytes that precede a large value. Otherwise their buffer, which may be large, would stay
+            // allocated until they are sent.
             let bytes = self.tail.to_vec();
             self.tail.clear();
             bytes
@@ -214,7 +213,7 @@ impl Rope {
         true
     }
 
-    /// Reuses the memory of `buffer` for the next bytes, to save an allocation.
+    /// Reuses `buffer` for subsequent output, to save an allocation.
     pub fn recycle(&mut self, mut buffer: Vec<u8>) {
         if self.tail.capacity() == 0 {
             buffer.clear();

@@ -14,8 +14,8 @@ pub struct Punctuality {
 }
 
 impl Punctuality {
-    /// Begins a check of the timeouts that were due at `due`. If the process is late by `late_ms` or more, it was
-    /// probably paused: the check is then postponed briefly, and the result is `false`.
+    /// Starts checking the timeouts that were due at `due`. If the check is late by `late_ms` or more, the process was
+    /// probably paused, so this postpones the check briefly and returns `false`.
     pub fn try_begin_check(&mut self, due: Millis, now: Millis, late_ms: u64) -> bool {
         match self.catches_up_until {
             Some(until) if now < until => false,
@@ -31,7 +31,7 @@ impl Punctuality {
         }
     }
 
-    /// Returns when to do work that is due at `due`. After a pause, this may be later than `due`.
+    /// Returns when to run work scheduled for `due`. After a pause, this may be later than `due`.
     #[must_use]
     pub fn postpone(&self, due: Millis) -> Millis {
         self.catches_up_until.map_or(due, |until| until.max(due))

@@ -28,14 +28,14 @@ pub struct Replica {
 
 /// Gives readers access to the watches.
 pub trait WatchAccess<C> {
-    /// Locks the table. Waits until no other thread uses it.
+    /// Locks the table, blocking until it is available.
     fn lock(&self) -> impl DerefMut<Target = WatchTable<C>>;
 }
 
 /// The client that sent a read.
 #[derive(Clone, Copy)]
 pub struct Reader<'a, C> {
-    /// The client's connection, for which the read registers watches.
+    /// The client's connection, on which any watches are registered.
     pub conn: &'a C,
     /// The client's session, for requests that list the session's ephemeral nodes.
     pub session: SessionId,
@@ -52,18 +52,18 @@ pub enum After {
     Close,
 }
 
-/// Maximum number of bytes copied into the reply to a multiRead, as a multiple of the maximum frame length. The longest
-/// element does not count, because a separate getChildren request for the same node would also be answered. The limit
-/// is needed because a small request can list the same large node many times. Java ZooKeeper answers every request
-/// until its memory is exhausted, although by default its own clients reject replies above the maximum frame length.
+/// Maximum number of bytes copied into a multiRead reply, as a multiple of the maximum frame length. Without a limit, a
+/// small request could list the same large node many times. The longest element is exempt, because a separate
+/// getChildren request for that node would succeed. Java ZooKeeper answers every request until it runs out of memory,
+/// although by default its own clients reject replies above the maximum frame length.
 const MULTI_READ_FACTOR: usize = 4;
 
 /// Maximum length of the reply to a multiRead. This is much less than the maximum length of a frame (`i32::MAX`), to
 /// leave room for the last element.
 const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
-/// Maximum number of watches that one call registers again. Writers have to wait during the call. Registering this many
-/// watches takes less than a millisecond, even if there are millions of others.
+/// Maximum number of watches re-registered per call. Writers are blocked during the call, but this many watches take
+/// less than a millisecond, even if the table holds millions.
 const WATCHES_PER_PORTION: usize = 256;
 
 /// The result of one call to [`Replica::read_set_watches`].
@@ -71,9 +71,9 @@ const WATCHES_PER_PORTION: usize = 256;
 pub struct WatchesResumed {
     /// Whether the request has been answered.
     pub is_answered: bool,
-    /// Number of events that the client had missed. They precede the reply in the output.
+    /// Number of events that the client missed. They precede the reply in the output.
     pub events: usize,
-    /// Length of these events, with the length prefixes of their frames.
+    /// Total length of the missed events in bytes, including their frames' length prefixes.
     pub event_bytes: usize,
 }
 
@@ -99,14 +99,14 @@ impl Replica {
         }
     }
 
-    /// Returns whether clients may read this state. On a server without a leader, it may contain transactions that will
-    /// be removed.
+    /// Returns whether clients may read this state. While the server has no leader, the state may contain transactions
+    /// that will later be discarded.
     #[must_use]
     pub const fn is_serving(&self) -> bool {
         self.is_serving
     }
 
-    /// Allows or forbids clients to read this state.
+    /// Sets whether clients may read this state.
     pub const fn set_serving(&mut self, is_serving: bool) {
         self.is_serving = is_serving;
     }
@@ -116,9 +116,9 @@ impl Replica {
         self.led_from.store(first.0, Ordering::Relaxed);
     }
 
-    /// Returns the last zxid as reported to operators. A leader reports the first zxid of its epoch until it has a
-    /// transaction from that epoch, although no transaction has this first zxid. Followers and observers continue to
-    /// report their last transaction.
+    /// Returns the last zxid as reported to operators. Until the first transaction of its epoch, a leader reports the
+    /// zxid that starts the epoch, although no transaction has that zxid. Followers and observers always report their
+    /// last transaction.
     ///
     /// Source: `Leader.startZkServer`, `Learner.syncWithLeader`.
     #[must_use]
@@ -146,9 +146,9 @@ impl Replica {
 
     /// Answers a request that is not a write. Appends the reply to `out`, after the events that must precede it.
     ///
-    /// The caller must keep its reference to this state until it has queued `out`, and must queue `out` before any
-    /// later output to the connection. Otherwise, the zxid in the header, the data and the registered watch might not
-    /// belong to the same state.
+    /// The caller must hold its reference to this state until it has queued `out`, and must queue `out` before any
+    /// later output to the connection. Otherwise, the zxid in the header, the data and the registered watch might
+    /// reflect different states.
     pub fn read<C: Connection>(
         &self,
         watches: &impl WatchAccess<C>,
@@ -182,9 +182,9 @@ impl Replica {
         After::Open
     }
 
-    /// Returns the length of the list of children or of the ACL in the reply to this read, or `None` if it exceeds
-    /// `bytes_max` or the list has too many children to be read in one call. Other parts of replies are short, or
-    /// shared with the tree instead of copied.
+    /// Returns the length of the child list or ACL in the reply to this read. Returns `None` if the length exceeds
+    /// `bytes_max`, or if there are too many children to read in one call. All other parts of a reply are either short
+    /// or shared with the tree.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
         let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {
@@ -209,8 +209,8 @@ impl Replica {
         node.children().try_fold(0, |bytes, name| add(bytes, 4 + name.len()))
     }
 
-    /// Returns the node whose children a request asks for, if there are too many to list in one call. In this case,
-    /// pass the request to [`Replica::read_long_list`].
+    /// If a request lists the children of a node that has too many for one call, returns that node. Pass such requests
+    /// to [`Replica::read_long_list`].
     #[must_use]
     pub fn long_list(&self, op: i32, body: &[u8]) -> Option<String> {
         let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::GetChildren | OpCode::GetChildren2))?;
@@ -223,10 +223,10 @@ impl Replica {
         (node.children_count() > LONG_LIST).then(|| path.into_owned())
     }
 
-    /// Like [`Replica::read`], but reads a long list of children in parts. Use it for requests for which
-    /// [`Replica::long_list`] returns a node. Each call reads one part, and returns whether the request has been
-    /// answered. Until then, nothing is sent and no watch is registered. Call again with the same `listing`. Between
-    /// calls, release the reference to the replica, so that writers can proceed.
+    /// Like [`Replica::read`], but reads a long list of children in parts. Use it when [`Replica::long_list`] returns a
+    /// node. Each call reads one part and returns whether the request has been answered; until then, nothing is sent
+    /// and no watch is registered. Call again with the same `listing`, releasing the replica between calls so that
+    /// writers can proceed.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the list")]
     pub fn read_long_list<C: Connection>(
         &self,
@@ -474,12 +474,12 @@ impl Replica {
         true
     }
 
-    /// Like [`Replica::read`], for a request that registers a client's watches again. Each call handles some of the
-    /// paths, starting at `position`. Until the request is answered, call again with the same `position`, and release this
-    /// reference between the calls so that writers can proceed.
+    /// Like [`Replica::read`], but for a request that re-registers a client's watches. Each call handles some of the
+    /// paths, starting at `position`. Call again with the same `position` until the request is answered, releasing the
+    /// replica between calls so that writers can proceed.
     ///
-    /// The tree may change between two calls. If a path changes after its watch has been registered, the client gets an
-    /// event. The other paths are compared with the client's last zxid when their watches are registered.
+    /// The tree may change between calls. If a node changes after its watch is registered, the watch fires as usual.
+    /// Earlier changes are detected at registration, by comparison with the client's last zxid.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the position")]
     pub fn read_set_watches<C: Connection>(
         &self,
@@ -514,8 +514,8 @@ impl Replica {
         }
     }
 
-    /// Registers some of the watches that a client had before it lost its connection, or sends the events that the
-    /// client has missed. The request can be answered once all of its watches have been handled.
+    /// Re-registers some of the watches that a client had before losing its connection, or sends the events it missed.
+    /// The request can be answered once all of its watches have been handled.
     fn set_watches<C: Connection>(
         &self,
         watches: &impl WatchAccess<C>,

@@ -7,7 +7,7 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use zebu_proto::{Millis, SessionId};
 
-/// A session. The handle is shared between the node and the code that reads from the session's connection.
+/// A session handle, shared between the node and the code that reads from the session's connection.
 pub struct SessionHandle {
     id: SessionId,
     timeout_ms: AtomicU64,
@@ -72,7 +72,8 @@ pub struct Expired {
     pub timeout_ms: u64,
 }
 
-/// Sessions, grouped in buckets by expiry time. Contains either the global sessions of a server or its local ones.
+/// Sessions, grouped into buckets by expiry time. A tracker holds either a server's global sessions or its local
+/// sessions.
 ///
 /// Source: `org.apache.zookeeper.server.SessionTrackerImpl`, `ExpiryQueue`.
 pub struct SessionTracker {
@@ -157,8 +158,7 @@ impl SessionTracker {
         Some(handle)
     }
 
-    /// Marks a session as being closed. From then on, it no longer accepts requests, and client activity does not
-    /// prolong it.
+    /// Marks a session as closing. From then on, it accepts no requests, and client activity does not extend it.
     pub fn set_closing(&self, session: SessionId) {
         if let Some(handle) = self.handle(session) {
             handle.is_closing.store(true, Ordering::Relaxed);
@@ -176,8 +176,8 @@ impl SessionTracker {
     /// session does not expire while its client is waiting for this server. Call this function at every tick until it
     /// returns `None`.
     ///
-    /// Lowers `budget` by one for each session examined, and stops when `budget` is zero. If so,
-    /// [`SessionTracker::is_due`] returns whether more sessions must be examined.
+    /// Decrements `budget` for each session examined, and stops when it reaches zero. In that case, use
+    /// [`SessionTracker::is_due`] to find out whether more sessions need examining.
     pub(crate) fn next_expired(
         &mut self,
         now: Millis,
@@ -226,13 +226,13 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that clients were served for `ms` milliseconds since the last call to [`SessionTracker::next_expired`],
-    /// although sessions were not checked. This time does not count as a delay of the server.
+    /// Records that the server kept serving clients for `ms` milliseconds since the last call to
+    /// [`SessionTracker::next_expired`], without checking sessions. This time does not count as a server stall.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }
 
-    /// Extends all sessions after this server was delayed and could not notice its clients' activity. (Java ZooKeeper
+    /// Extends all sessions after a stall during which this server could not see client activity. (Java ZooKeeper
     /// closes these sessions as soon as it resumes.)
     fn forgive_own_delay(&mut self, now: Millis) {
         let before = self.looked_at.replace(now).unwrap_or(now);
@@ -245,8 +245,8 @@ impl SessionTracker {
         }
     }
 
-    /// Returns at most `count` sessions in the order of their ids, starting after `after`. Use this function to list
-    /// all sessions without blocking the node for long.
+    /// Returns up to `count` sessions in id order, starting after `after`. Use this to list all sessions without
+    /// blocking the node for long.
     pub fn page(&self, after: Option<SessionId>, count: usize) -> impl Iterator<Item = &Arc<SessionHandle>> + '_ {
         self.sessions
             .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
@@ -308,8 +308,8 @@ mod tests {
         assert!(!tracker.is_live(A));
     }
 
-    /// Regression test: after a delay of a few seconds, a leader closed sessions whose clients had been active on other
-    /// servers.
+    /// Regression test: after stalling for a few seconds, a leader closed sessions whose clients had been active on
+    /// other servers.
     #[test]
     fn time_in_which_the_server_was_held_up_does_not_count() {
         let mut tracker = SessionTracker::new(2000);
@@ -320,8 +320,8 @@ mod tests {
         assert_eq!(expire(&mut tracker, Millis(64_000)), [A]);
     }
 
-    /// Regression test: while clients were writing to a server with a slow disk, sessions never expired, even those of
-    /// inactive clients.
+    /// Regression test: while clients were writing to a server with a slow disk, no sessions expired, not even idle
+    /// ones.
     #[test]
     fn time_in_which_only_the_check_was_held_up_counts() {
         let mut tracker = SessionTracker::new(2000);

@@ -5,9 +5,9 @@
 //! watches (from getChildren, and from addWatch in its non-recursive mode). A connection can watch a path in several
 //! modes independently.
 //!
-//! A client may have millions of watches, and 100,000 clients may watch the same path. The duration of a call depends
-//! only on the number of watches that it names or fires. Records are stored in tables that grow in small steps
-//! ([`table`]), and the watches of a closed connection are removed by later calls of [`WatchTable::sweep`].
+//! A client may have millions of watches, and 100,000 clients may watch the same path. The cost of a call therefore
+//! depends only on the number of watches it touches or fires. Records are stored in tables that grow in small steps
+//! ([`table`]), and a closed connection's watches are removed by later calls to [`WatchTable::sweep`].
 //!
 //! Source: `org.apache.zookeeper.server.watch.WatchManager`, `WatcherMode`.
 
@@ -57,8 +57,7 @@ const PERSISTENT: Modes = WatchMode::Persistent.bit();
 const RECURSIVE: Modes = WatchMode::Recursive.bit();
 const ALL: Modes = STANDARD | PERSISTENT | RECURSIVE;
 
-/// The three lists of watches on each path. They are separate, so that an event has to examine only watches that it may
-/// trigger.
+/// The three watch lists of each path. They are kept separate so that an event only scans the watches it can trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
     /// Data watches that are not recursive.
@@ -70,7 +69,8 @@ enum List {
 
 const LISTS: [List; 3] = [List::Data, List::Child, List::Recursive];
 
-/// Maximum number of watches removed immediately when their connection closes. Most connections have fewer.
+/// Maximum number of watches removed immediately when a connection closes. Most connections have fewer watches than
+/// this.
 const REMOVED_AT_ONCE: usize = 16;
 
 /// All watches of a server.
@@ -83,7 +83,7 @@ pub struct WatchTable<C> {
     hash: FixedState,
     /// Random odd factor for the hashes of watches.
     spread: u32,
-    /// Connections to notify of the current change. The memory is kept between changes to save allocations.
+    /// Connections to notify of the current change. The buffer is reused across changes to save allocations.
     notified: Vec<u32>,
     totals: WatchTotals,
     /// Number of child watches.
@@ -149,7 +149,7 @@ impl<C: Connection> Hashed for Watching<C> {
     }
 }
 
-/// Connections are numbered in sequence, so the low bits of the number are a good hash.
+/// Connection ids are sequential, so their low bits make a good hash.
 const fn hash_of(conn: ConnId) -> u32 {
     low(conn.0)
 }
@@ -167,7 +167,7 @@ pub struct WatchTotals {
     /// Number of watched paths. Paths watched only by closed connections are included until [`WatchTable::sweep`]
     /// removes them.
     pub paths: usize,
-    /// Number of watches. Several watches of a connection on the same path count as one.
+    /// Number of watches. A connection's watches on the same path count as one.
     pub watches: usize,
 }
 
@@ -213,7 +213,7 @@ impl Fired {
 
 /// Memory that a table no longer needs after [`WatchTable::sweep`].
 pub struct Swept<C> {
-    /// Maximum number of watches that one call of [`WatchTable::sweep`] removes.
+    /// Maximum number of watches removed per call to [`WatchTable::sweep`].
     count: usize,
     removed: Removed<C>,
     ended: Vec<u32>,
@@ -236,7 +236,7 @@ impl<C> Removed<C> {
 }
 
 impl<C> Swept<C> {
-    /// Creates an empty value for calls of [`WatchTable::sweep`] that remove up to `count` watches each.
+    /// Creates an empty `Swept` that lets [`WatchTable::sweep`] remove up to `count` watches per call.
     #[must_use]
     pub fn new(count: usize) -> Self {
         let mut swept = Self {
@@ -249,7 +249,7 @@ impl<C> Swept<C> {
         swept
     }
 
-    /// Frees the memory. Call this after every sweep, when the table is unlocked: it can take tens of milliseconds.
+    /// Frees the memory, which can take tens of milliseconds. Call this after every sweep, once the table is unlocked.
     pub fn free(&mut self) {
         let Removed { paths, connections } = &mut self.removed;
         paths.clear();
@@ -276,7 +276,7 @@ struct Event<'a> {
 }
 
 impl<C: Connection> WatchTable<C> {
-    /// Creates a table without watches. With a random seed, clients cannot predict the order of the table.
+    /// Creates an empty table. A random seed prevents clients from predicting the table's order.
     #[must_use]
     pub fn new(hash_seed: u64) -> Self {
         let hash = FixedState::with_seed(hash_seed);
@@ -344,9 +344,9 @@ impl<C: Connection> WatchTable<C> {
             .find(hash, |known| known.hash == hash && *known.text == *path)
     }
 
-    /// Returns the hash of a watch. If a connection registers many watches in sequence, their hashes are close
-    /// together, which makes access to millions of them fast. Clients do not know the factor `spread`, so they cannot
-    /// choose watches with equal hashes.
+    /// Returns the hash of a watch. Watches that a connection registers consecutively get nearby hashes, which keeps
+    /// access fast even with millions of watches. Clients do not know the multiplier `spread`, so they cannot force
+    /// collisions.
     fn hash_of_watch(&self, path: u32, conn: u32, list: List) -> u32 {
         let of_path = path.wrapping_mul(3).wrapping_add(list as u32);
         conn.wrapping_mul(self.spread).wrapping_add(of_path)
@@ -525,11 +525,11 @@ impl<C: Connection> WatchTable<C> {
         self.remove_ended(REMOVED_AT_ONCE, &mut Removed::new());
     }
 
-    /// Removes watches of closed connections, and moves the memory that is no longer needed to `swept`. Returns whether
-    /// any such watches are left.
+    /// Removes watches of closed connections and moves the released memory to `swept`. Returns whether any such watches
+    /// remain.
     ///
-    /// This function neither allocates nor frees memory. Otherwise, the allocator could take tens of milliseconds to
-    /// return memory to the operating system, while other threads wait for the table.
+    /// This function neither allocates nor frees memory, because the allocator can take tens of milliseconds to return
+    /// memory to the operating system, and other threads would be waiting for the table.
     pub fn sweep(&mut self, swept: &mut Swept<C>) -> bool {
         let has_more = self.remove_ended(swept.count, &mut swept.removed);
         if !has_more {
@@ -545,8 +545,7 @@ impl<C: Connection> WatchTable<C> {
     /// Removes up to `count` watches of closed connections. Moves records that are no longer needed to `removed`.
     /// Returns whether any such watches are left.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
-        // Start with the connection that closed last, so that a connection with few watches does not wait for one with
-        // many.
+        // Start with the most recently closed connection, so that one with few watches is not held up by one with many.
         let mut left = count;
         while let Some(conn) = self.ended.last().copied() {
             if left == 0 {
@@ -611,7 +610,7 @@ impl<C: Connection> WatchTable<C> {
             self.fire_child_watches(event.path, &mut notified);
             self.notify(&event, zxid, &notified, &[], settings, outputs);
         }
-        // An event that notifies 100,000 clients is rare, so free most of the memory that it needed.
+        // Events with 100,000 recipients are rare, so free most of the buffer after such an event.
         notified.clear();
         notified.shrink_to(NOTIFIED_KEPT_MAX);
         self.notified = notified;
@@ -662,10 +661,10 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Sends an event to those connections whose clients may read the node. The event is encoded only once.
+    /// Sends an event to the connections whose clients may read the node. The event is encoded only once.
     ///
-    /// The sorted list `informed` has the connections that have already received the event. As in Java, their watches
-    /// count as fired, too. Source: `WatchManager.triggerWatch`.
+    /// `informed` is a sorted list of the connections that have already received the event. As in Java, their watches
+    /// also count as fired. Source: `WatchManager.triggerWatch`.
     fn notify(
         &mut self,
         event: &Event<'_>,
@@ -726,8 +725,8 @@ impl<C: Connection> WatchTable<C> {
         self.len() == 0
     }
 
-    /// Calls `found` for data watches, starting at `cursor`. Examines at most `count` entries per call, so that readers
-    /// need not lock the table for a whole pass. Returns whether there are more entries.
+    /// Calls `found` for each data watch, starting at `cursor`. Examines at most `count` entries per call, so that the
+    /// table need not stay locked for a full scan. Returns whether there are more entries.
     ///
     /// A watch that changes between two calls may be missed or reported twice.
     pub fn walk(&self, cursor: &mut WatchCursor, count: usize, mut found: impl FnMut(&C, &Arc<str>)) -> bool {
@@ -749,7 +748,7 @@ impl<C: Connection> WatchTable<C> {
     }
 }
 
-/// Maximum number of connections for which `WatchTable::notified` keeps memory between two events.
+/// Maximum capacity, in connections, that `WatchTable::notified` keeps between events.
 const NOTIFIED_KEPT_MAX: usize = 4096;
 
 /// Returns the frame that notifies a client of an event.

@@ -2,9 +2,9 @@
 //! they have received the history.
 //!
 //! `cargo run --release -p zebu-proto --example observers -- ADDRESS COUNT STALLED AFTER`: ADDRESS is the leader's
-//! quorum port, or the `observerMasterPort` of a follower. COUNT is the number of observers, and STALLED is the number
-//! of those that stop reading. AFTER is the last zxid that all observers already have, in the format of `srvr`; with
-//! `0x0`, they receive the whole tree. Prints a line whenever an observer is up to date.
+//! quorum port, or the `observerMasterPort` of a follower. COUNT is the number of observers, and STALLED is how many of
+//! them stop reading. AFTER is the last zxid that all observers already have, as printed by `srvr`; with `0x0`, they
+//! receive the whole tree. Prints a line whenever an observer catches up.
 
 use std::error::Error;
 use std::io::{Read, Write};

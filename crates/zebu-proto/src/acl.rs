@@ -183,8 +183,8 @@ impl AclList {
     }
 }
 
-/// An ACL sent by a client. If the list or a scheme is null, the rest of the request can still be decoded, so the
-/// server sends an error reply.
+/// An ACL sent by a client. A null list or scheme makes the ACL invalid but leaves the request decodable, so the server
+/// can send an error reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestedAcl {
     /// A list in which every entry has a scheme.

@@ -16,7 +16,7 @@ impl Zxid {
         Self((epoch.0 as i64) << 32)
     }
 
-    /// The epoch, i.e. the term of a leader, to which this zxid belongs.
+    /// The epoch (leader term) that this zxid belongs to.
     #[must_use]
     #[allow(clippy::cast_possible_truncation, reason = "the high half fits")]
     pub const fn epoch(self) -> Epoch {
@@ -73,8 +73,7 @@ impl fmt::Display for Sid {
 pub struct SessionId(pub i64);
 
 impl SessionId {
-    /// Means that there is no session. Used for clients without a session, and for transactions that the server itself
-    /// creates.
+    /// No session. Used for clients without a session, and for transactions that the server itself creates.
     pub const NONE: Self = Self(0);
 }
 
@@ -84,7 +83,7 @@ impl fmt::Display for SessionId {
     }
 }
 
-/// A client's request number. The reply contains the same number. Servers do not interpret it.
+/// A client's request id. Servers echo it in the reply without interpreting it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Xid(pub i32);
 

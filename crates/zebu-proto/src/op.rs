@@ -43,7 +43,7 @@ pub enum OpCode {
 }
 
 impl OpCode {
-    /// The operation with this number, if one exists.
+    /// The operation with this opcode, if one exists.
     #[must_use]
     pub const fn from_i32(code: i32) -> Option<Self> {
         Some(match code {
@@ -84,7 +84,7 @@ impl OpCode {
         })
     }
 
-    /// The number of the operation on the wire and in files.
+    /// The numeric opcode used on the wire and in files.
     #[must_use]
     pub const fn code(self) -> i32 {
         self as i32
@@ -100,7 +100,7 @@ impl OpCode {
         )
     }
 
-    /// Whether `op` is the number of a write operation that clients may send.
+    /// Whether `op` is the opcode of a write that clients may send.
     #[must_use]
     pub fn is_client_write(op: i32) -> bool {
         Self::from_i32(op).is_some_and(|op| op.is_client_request() && op.is_write())

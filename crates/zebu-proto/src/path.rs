@@ -26,8 +26,8 @@ const WORD: usize = 16;
 /// with a dot. Does not detect a trailing slash. Every write checks a path, and nearly all paths are plain, so this
 /// fast check is usually sufficient.
 fn is_plain(path: &[u8]) -> bool {
-    // Returns whether any byte in `bytes` shows that the path is not plain. `before[i]` is the byte that precedes
-    // `bytes[i]` in the path.
+    // Returns whether any byte in `bytes` rules out a plain path. `before[i]` is the byte that precedes `bytes[i]` in
+    // the path.
     let are_odd = |before: &[u8], bytes: &[u8]| {
         let pairs = before.iter().zip(bytes);
         pairs.fold(false, |is_odd, (before, byte)| {
@@ -39,7 +39,7 @@ fn is_plain(path: &[u8]) -> bool {
     if len <= WORD {
         return !are_odd(path, &path[1..]);
     }
-    // The last word always ends at the end of the path, so it may overlap the word before it.
+    // The last word is aligned with the end of the path, so it may overlap the previous word.
     let starts = (0..len - 1 - WORD).step_by(WORD).chain([len - 1 - WORD]);
     let mut words = starts.map(|at| (&path[at..at + WORD], &path[at + 1..at + 1 + WORD]));
     !words.any(|(before, bytes)| are_odd(before, bytes))

@@ -12,9 +12,9 @@ use alloc::vec::Vec;
 /// A `key=value` pair, without surrounding blanks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pair {
-    /// Number of the pair's first line, counted from 1.
+    /// Line number on which the pair starts, counted from 1.
     pub line: u32,
-    /// Number of the pair's last line. A pair has several lines if a line ends with a backslash.
+    /// Line number on which the pair ends. A trailing backslash continues a pair on the next line.
     pub last_line: u32,
     /// The text before the separator.
     pub key: String,
@@ -43,10 +43,10 @@ pub fn decode(bytes: Vec<u8>) -> (String, bool) {
     }
 }
 
-/// Parses all pairs and returns them in the order of the file. A key may occur several times.
+/// Parses all pairs and returns them in file order. A key may occur several times.
 ///
 /// # Errors
-/// If a `\u` is malformed. The error contains its line.
+/// If a `\u` escape is malformed. The error contains the line number.
 pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
     let mut pairs = Vec::new();
     let mut lines = (1..).zip(natural_lines(text));
@@ -78,11 +78,11 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
     Ok(pairs)
 }
 
-/// Removes the pairs whose keys satisfy `is_removed` from the contents of a file. All other bytes stay unchanged,
+/// Returns the file's contents without the pairs whose keys satisfy `is_removed`. All other bytes are preserved,
 /// whatever their encoding.
 ///
 /// # Errors
-/// If a `\u` is malformed. The error contains its line.
+/// If a `\u` escape is malformed. The error contains the line number.
 pub fn without(bytes: &[u8], is_removed: impl Fn(&str) -> bool) -> Result<Vec<u8>, BadEscape> {
     let (text, _) = decode(bytes.to_vec());
     let mut pairs = parse(&text)?;

@@ -3,8 +3,7 @@
 use alloc::string::String;
 use core::fmt;
 
-/// A password or another secret. `Debug` hides the value, so it cannot get into a log line, an error or a panic
-/// message.
+/// A password or other secret. `Debug` hides the value, so it cannot leak into logs, errors or panic messages.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Secret(String);
 

@@ -45,13 +45,13 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 /// The top byte of the session ids that a server issues. As in Java ZooKeeper, this is the low byte of the server id,
 /// with the exceptions below.
 ///
-/// An ephemeral node stores the id of its session in the same field that marks containers and nodes with a time to
-/// live. A session id with the top byte 255 would look like a time to live. With `emulate353TTLNodes`, this is true of
-/// every id with a top byte of 128 or more. The session's ephemeral nodes would then outlive the session, and Java
-/// ZooKeeper could not load some of them at all. This function therefore clears the top bit of these bytes.
+/// An ephemeral node stores its session id in the same field that marks containers and TTL nodes. A session id with a
+/// top byte of 255 would look like a TTL, and with `emulate353TTLNodes`, so would any id with a top byte of 128 or
+/// more. The session's ephemeral nodes would then outlive it, and Java ZooKeeper could not load some of them at all.
+/// This function therefore clears the top bit in these cases.
 ///
-/// Two servers whose ids differ by 128 can then have the same top byte. In this case, only the time distinguishes their
-/// session ids, as with two starts of the same server.
+/// Two servers whose ids differ by 128 can then share a top byte. Their session ids then differ only in the timestamp,
+/// just as for two runs of the same server.
 #[must_use]
 pub const fn server_byte(sid: Sid, rules: OwnerRules) -> u8 {
     let byte = sid.0.to_le_bytes()[0];
@@ -118,8 +118,8 @@ mod tests {
                     emulate_353,
                 };
                 for sid in 0..=1000 {
-                    // The first timestamp sets all 40 time bits in the session id. The second timestamp clears those
-                    // bits that could make the id look like a time to live.
+                    // The first timestamp sets all 40 time bits in the session id. The second leaves the high bits
+                    // clear, which could make the id look like a TTL.
                     for now in [0xff_ffff_ffff, 1] {
                         let id = first_session_id(Sid(sid), rules, WallMillis(now), 7);
                         assert_eq!(rules.owner(id.0), Owner::Session(id), "server {sid}, {rules:?}");

@@ -109,7 +109,7 @@ impl StatPersisted {
     /// Size of the metadata in bytes, both in a snapshot and in the input for the tree digest.
     pub const BYTES: usize = 60;
 
-    /// Appends the record with its fields in the order of snapshots.
+    /// Appends the record in snapshot field order.
     pub fn encode(&self, out: &mut impl Write) {
         out.long(self.czxid.0);
         out.long(self.mzxid.0);
@@ -122,7 +122,7 @@ impl StatPersisted {
         out.long(self.pzxid.0);
     }
 
-    /// Reads the record with its fields in the order of snapshots.
+    /// Reads the record in snapshot field order.
     ///
     /// # Errors
     /// If the record ends early.
@@ -205,8 +205,8 @@ impl Owner {
     const EXTENDED: i64 = 0xff_i64 << 56;
     const EXTENDED_FEATURE: i64 = 0xffff << 40;
 
-    /// Returns the value of the `ephemeralOwner` field for this kind of node. Times to live are always written in the
-    /// current format, even if the server also reads the format of release 3.5.3.
+    /// Returns the value of the `ephemeralOwner` field for this kind of node. TTLs are always written in the current
+    /// format, even if the server also reads the format of release 3.5.3.
     ///
     /// Source: `org.apache.zookeeper.server.EphemeralType.TTL.toEphemeralOwner`.
     #[must_use]
@@ -225,7 +225,7 @@ impl Owner {
 pub struct OwnerRules {
     /// `zookeeper.extendedTypesEnabled`: whether nodes may have a time to live.
     pub extended_types: bool,
-    /// `zookeeper.emulate353TTLNodes`: whether to read times to live in the format of release 3.5.3.
+    /// `zookeeper.emulate353TTLNodes`: whether to read TTLs in the format of release 3.5.3.
     pub emulate_353: bool,
 }
 

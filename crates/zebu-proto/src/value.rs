@@ -32,7 +32,7 @@ impl Value {
         self.as_option().unwrap_or_default()
     }
 
-    /// Number of `Value`s that share these bytes, this one included. 0 for the null value.
+    /// Number of `Value`s sharing these bytes, including this one. 0 for the null value.
     #[must_use]
     pub fn holders(&self) -> usize {
         self.0.as_ref().map_or(0, ThinArc::strong_count)

@@ -1,14 +1,13 @@
 //! Restores the tree from a snapshot and the log.
 //!
-//! Each transaction in the log contains the digest of the leader's tree after this transaction. Replay compares all
-//! digests. This detects missing transactions that neither checksums nor zxids reveal, for example at the end of an
-//! epoch.
+//! Each logged transaction carries the digest of the leader's tree after that transaction. Replay checks every digest,
+//! which detects missing transactions that neither checksums nor zxids reveal, for example at the end of an epoch.
 //!
-//! A difference is logged but does not stop the server, because it does not prove that acknowledged data is missing. If
-//! a Java server replays a log onto a snapshot that was taken during writes, its tree may end up with different
-//! metadata, and its digests then differ too. Refusing such a directory would cause a needless outage. Two faults do
-//! prove that data is missing or wrong, and the directory is refused: missing zxids within an epoch (detected by the
-//! store), and a snapshot whose history differs from that of the log.
+//! A digest mismatch is logged but does not stop the server, because it does not prove that acknowledged data is
+//! missing. A Java server that replays a log onto a snapshot taken during writes may end up with different metadata,
+//! and hence different digests. Refusing such a directory would cause a needless outage. Only two faults prove that
+//! data is missing or wrong, and cause the directory to be refused: missing zxids within an epoch (detected by the
+//! store), and a snapshot whose history differs from the log's.
 
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;
@@ -18,9 +17,9 @@ use zebu_store::{Recovered, RecoverySink, SinkError, SnapshotDigest, Store, Stor
 use zebu_tree::{Divergence, Loader, Replayed, Settings, Tree, Verdict};
 use zebu_zab::{Proposal, RecentHistory, follows};
 
-/// Loads the newest snapshot of a data directory and replays the log onto it. [`Tree::replayed`] of the returned tree
-/// shows whether the digests in the log matched. Also returns up to `count` of the last transactions, as encoded in the
-/// log.
+/// Loads the newest snapshot in a data directory and replays the log onto it. Call [`Tree::replayed`] on the returned
+/// tree to see whether the digests in the log matched. Also returns up to `count` of the most recent transactions, as
+/// encoded in the log.
 ///
 /// # Errors
 /// If the files cannot be trusted.
@@ -54,7 +53,7 @@ enum State {
     /// The snapshot was taken during writes, so its nodes may be newer than its digest. The tree must match this digest
     /// after the log has been replayed up to the digest's transaction.
     FuzzyUntil(SnapshotDigest),
-    /// The tree did not match the snapshot's digest. The digest of the next transaction decides whether this is a
+    /// The tree did not match the snapshot's digest. The next transaction's digest determines whether this is a real
     /// fault.
     Missed(Divergence),
     /// The snapshot has no digest or an empty one, and may have been taken during writes. Mismatches are ignored until
@@ -99,10 +98,10 @@ impl TreeSink {
 
     /// Compares the tree with the snapshot's digest, once the digest's transaction has been applied.
     ///
-    /// Java ZooKeeper reads the digest after it has written all nodes. By then, the transaction in progress may have
-    /// changed some of the nodes, so the snapshot may contain part of a transaction that the digest does not cover. If
-    /// the log contains that transaction, the digest logged with it decides. If the log ends before it, the snapshot
-    /// comes from a Java follower that applied the transaction before it was on the follower's disk.
+    /// Java ZooKeeper reads the digest after writing all nodes. By then, a transaction in progress may have changed
+    /// some of them, so the snapshot may contain part of a transaction that the digest does not cover. If that
+    /// transaction is in the log, its digest settles the question. If the log ends earlier, the snapshot comes from a
+    /// Java follower that applied the transaction before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -141,9 +140,9 @@ impl TreeSink {
         Ok(())
     }
 
-    /// Handles a snapshot that does not match its digest although no transaction in the log explains the difference.
-    /// The snapshot then contains changes that the log lacks, which is an error. The only exception is a tree with
-    /// non-ASCII paths, because its digest may come from a server with another character set.
+    /// Handles a snapshot digest mismatch that no logged transaction explains. This is an error, because the snapshot
+    /// must contain changes missing from the log. The only exception is a tree with non-ASCII paths, whose digest may
+    /// come from a server with a different character set.
     fn refuse_or_note(&mut self, missed: Divergence) -> Result<(), SinkError> {
         if !self.tree.as_ref().is_some_and(Tree::has_foreign_paths) {
             let Divergence { zxid, expected, found } = missed;
@@ -191,8 +190,8 @@ impl RecoverySink for TreeSink {
         self.tree = Some(loader.finish(zxid)?);
         self.recent.restart(zxid);
         match self.state {
-            // The digest is empty. A learner writes this after it has received its leader's tree, which may already
-            // contain parts of transactions after `zxid`.
+            // A learner writes an empty digest after receiving its leader's tree, which may already contain parts of
+            // transactions after `zxid`.
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
@@ -224,7 +223,7 @@ impl RecoverySink for TreeSink {
             State::Missed(missed) if self.tree.as_ref().is_some_and(|tree| tree.last_zxid() == missed.zxid) => {
                 self.replayed.is_fuzzy = true;
             }
-            // No digest in the log has matched the tree, not even that of the last transaction.
+            // No digest in the log matched the tree, not even the last one.
             State::Unknown(Some(divergence)) => self.note(divergence),
             State::Missed(missed) => self.refuse_or_note(missed)?,
         }
@@ -375,8 +374,8 @@ mod tests {
             .collect()
     }
 
-    /// Replays a log onto a snapshot of the first transaction. The transaction `lost` is missing from the log. `digest`
-    /// receives the tree's digest, and returns the zxid and the digest to write into the snapshot.
+    /// Replays a log onto a snapshot taken after the first transaction. The transaction `lost` is missing from the log.
+    /// `digest` maps the tree's digest to the zxid and digest to write into the snapshot.
     fn replayed_without(lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         replayed("/a", lost, digest)
     }
@@ -410,13 +409,12 @@ mod tests {
         let replayed = replayed_without(LAST, exact);
         assert_eq!(replayed.divergences, 2);
         assert_eq!(replayed.first.unwrap().zxid, Zxid(0x2_0000_0001));
-        // The snapshot's file name contains a later zxid than the zxid stored with its digest, because a new leader
-        // wrote the snapshot.
+        // A new leader wrote the snapshot, so the zxid in the file name is later than the zxid stored with the digest.
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
-    /// A snapshot without a digest may contain parts of later transactions. It does not reveal which ones, but the log
-    /// contains all of them.
+    /// A snapshot without a digest may contain parts of later transactions. There is no way to know which, but they are
+    /// all in the log.
     #[test]
     fn after_a_snapshot_without_a_digest_the_last_one_in_the_log_counts() {
         assert_eq!(replayed_without(Zxid::ZERO, |_| None), Replayed::default());
@@ -459,7 +457,7 @@ mod tests {
         assert_eq!(restored.digest(), tree.digest());
     }
 
-    /// A Java follower applies committed transactions, possibly before they are on its own disk.
+    /// A Java follower may apply committed transactions before they reach its own disk.
     #[test]
     fn a_snapshot_may_be_ahead_of_the_log() {
         let replayed = replayed_without(Zxid::ZERO, |_| Some((Zxid(0x2_0000_0009), 1)));

@@ -1,5 +1,5 @@
-//! Authenticates to a ZooKeeper server with a section of a JAAS file, and prints the identities that the server assigns
-//! to the connection.
+//! Authenticates to a ZooKeeper server using a section of a JAAS file, and prints the identities that the server
+//! assigns to the connection.
 //!
 //! ```text
 //! cargo run -p zebu-sasl --example who_am_i -- 127.0.0.1:2181 zookeeper/localhost jaas.conf Client krb5.conf

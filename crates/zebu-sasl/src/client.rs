@@ -34,7 +34,7 @@ pub enum Mechanism {
     /// DIGEST-MD5, which all servers support.
     #[default]
     DigestMd5,
-    /// SCRAM-SHA-256. Only zebu's servers support it, and only for connections from clients.
+    /// SCRAM-SHA-256. Only zebu servers support it, and only for client connections.
     ScramSha256,
 }
 
@@ -130,7 +130,7 @@ impl ClientLogin {
     /// It is ignored for users with passwords.
     ///
     /// With Kerberos, the first exchange with a server requests a ticket from the KDC, and blocks until the KDC replies
-    /// or a time limit has passed. Later exchanges use the same ticket, which a background thread renews.
+    /// or the request times out. Later exchanges reuse the ticket, which a background thread renews.
     ///
     /// # Errors
     ///
@@ -142,8 +142,8 @@ impl ClientLogin {
         }))
     }
 
-    /// Forgets the Kerberos tickets for servers. Call this after a server has refused this client: the server may have
-    /// a new key, and then refuses tickets for the old one.
+    /// Discards the cached Kerberos service tickets. Call this after a server refuses this client: the server may have
+    /// a new key, which makes tickets for the old key invalid.
     pub fn forget_tickets(&self) {
         if let Identity::Kerberos(initiator) = &self.0 {
             initiator.forget_tickets();

@@ -197,8 +197,7 @@ fn user_hash(encode: Encode, user: &str, realm: &str, password: &str) -> Vec<u8>
     hash.finalize().to_vec()
 }
 
-/// Encodes a string as in RFC 2831, section 2.1.2.1: ISO 8859-1 if it contains all characters of the string, otherwise
-/// UTF-8.
+/// Encodes a string as in RFC 2831, section 2.1.2.1: in ISO 8859-1 if every character fits, otherwise in UTF-8.
 fn latin1_if_possible(text: &str) -> Vec<u8> {
     let latin1: Result<Vec<u8>, _> = text.chars().map(|char| u8::try_from(u32::from(char))).collect();
     latin1.unwrap_or_else(|_| utf8(text))
@@ -246,7 +245,7 @@ fn quoted(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     out.extend_from_slice(b"\",");
 }
 
-/// Names and values of a message's directives. The message contains them as `name=value` or `name="value"`.
+/// The names and values of a message's directives, which are written as `name=value` or `name="value"`.
 struct Directives(Vec<(String, Vec<u8>)>);
 
 impl Directives {

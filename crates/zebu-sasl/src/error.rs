@@ -1,4 +1,4 @@
-//! Reasons why an exchange or a login fails. None of them contains a password or a token.
+//! Errors from exchanges and logins. They never contain a password or a token.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! A table of connections, with their waiting requests and their sessions.
+//! The connection table, which holds each connection's session and pending requests.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -46,11 +46,11 @@ pub(super) struct Clients<C> {
     bound: BTreeMap<SessionId, ConnId>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// The connections of all syncs that the leader or its quorum has not confirmed yet, in order of arrival.
+    /// For each sync still awaiting confirmation by the leader or its quorum, the connection that sent it, in arrival
+    /// order.
     syncs: VecDeque<ConnId>,
-    /// Clients whose next reply must wait until a certain transaction is applied, because of a sync or of writes from
-    /// earlier connections. Each entry contains this transaction and the client. The entries are sorted by transaction,
-    /// so that the clients that wait for a transaction are found quickly, even if many clients are waiting.
+    /// Clients whose next reply must wait for a transaction to be applied, either for a sync or for writes from earlier
+    /// connections. Sorted by transaction, so lookups stay fast even when many clients are waiting.
     syncs_due: BTreeSet<(Zxid, Key)>,
 }
 
@@ -79,8 +79,8 @@ impl<C: Connection> Clients<C> {
         clients
     }
 
-    /// Adds a connection and makes it the active connection of its session. `last` is the last transaction that this
-    /// server knows.
+    /// Adds a connection and makes it the active connection of its session. `last` is the latest transaction known to
+    /// this server.
     pub(super) fn admit(&mut self, conn: &C, session: SessionId, last: Zxid) -> Key {
         let client = Some(Client {
             conn: conn.clone(),
@@ -144,7 +144,7 @@ impl<C: Connection> Clients<C> {
         self.slots.get_mut(key)?.as_mut()
     }
 
-    /// Returns whether `conn` is the active connection of a session. `false` if the session has moved to a later
+    /// Returns whether `conn` is the session's active connection. `false` if the session has moved to a newer
     /// connection.
     pub(super) fn is_bound(&self, session: SessionId, conn: ConnId) -> bool {
         self.bound.get(&session) == Some(&conn)
@@ -227,13 +227,13 @@ impl<C: Connection> Clients<C> {
         true
     }
 
-    /// Makes a connection wait until the transaction `due` has been applied. The first requests in its queue are then
-    /// answered.
+    /// Makes a connection wait until the transaction `due` has been applied. The requests at the front of its queue are
+    /// then answered.
     pub(super) fn await_transaction(&mut self, key: Key, due: Zxid) {
         self.syncs_due.insert((due, key));
     }
 
-    /// Returns the next connection that was waiting for a transaction which has now been applied.
+    /// Returns the next waiting connection whose awaited transaction has been applied.
     pub(super) fn next_synced(&mut self, applied: Zxid) -> Option<Key> {
         let (due, _) = self.syncs_due.first()?;
         if *due > applied {
@@ -279,8 +279,8 @@ impl<C: Connection> Clients<C> {
     }
 }
 
-/// Returns whether the client of a session is waiting for a reply from this server. The session must not expire then,
-/// because this server may have caused the delay.
+/// Returns whether a session's client is waiting for a reply from this server. Such a session must not expire, because
+/// the server may be causing the delay.
 fn is_waiting<C>(
     slots: &[Option<Client<C>>],
     keys: &BTreeMap<ConnId, Key>,

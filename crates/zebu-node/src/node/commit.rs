@@ -24,7 +24,7 @@ use crate::log_batch::{KEPT_BYTES_MAX, LogBatch};
 use crate::read::{After, Reader, Replica, WatchAccess};
 use crate::watch::WatchTable;
 
-/// A transaction in flight, and the client that waits for it.
+/// A transaction in flight, and the client waiting for it.
 pub(super) struct InFlight {
     pub(super) record: TxnRecord,
     pub(super) requester: Option<Requester>,
@@ -48,8 +48,8 @@ pub(super) struct History {
     is_logging: bool,
     /// The last durable transaction in this server's log.
     logged: Zxid,
-    /// Whether the tree can be restored from the files on disk and the transactions logged since. `false` for a tree
-    /// received from a leader, until that tree has been saved to disk.
+    /// Whether the tree can be restored from the files on disk plus the transactions logged afterwards. `false` for a
+    /// tree received from a leader, until that tree is saved to disk.
     is_from_disk: bool,
     pub(super) digests: Digests,
     /// The first zxid of the last epoch in which this server had a leader. No transaction has this zxid, but Java
@@ -82,8 +82,8 @@ impl History {
         }
     }
 
-    /// Replaces the tree. If the new tree is fuzzy, it was captured while it was changing, and may contain some effects
-    /// of later transactions.
+    /// Replaces the tree. A fuzzy tree is one captured during writes, so it may contain some effects of later
+    /// transactions.
     pub(super) fn replace(&mut self, tree: &Tree, is_fuzzy: bool) {
         let last = tree.last_zxid();
         let replayed = tree.replayed();
@@ -99,10 +99,10 @@ impl History {
         self.applied = last;
     }
 
-    /// Removes and returns the clients that wait for transactions in flight. Called when the server's role ends.
+    /// Removes and returns the clients waiting for transactions in flight. Called when the server's role ends.
     pub(super) fn take_requesters(&mut self) -> impl Iterator<Item = Requester> + '_ {
-        // `last_prepared` may be the first zxid of an epoch, which belongs to no transaction. So set it to the zxid of
-        // the last real transaction.
+        // `last_prepared` may be the first zxid of an epoch, which no transaction has. Reset it to the zxid of the last
+        // real transaction.
         let last = self.in_flight.back();
         self.last_prepared = last.map_or(self.applied, |in_flight| in_flight.record.header.zxid);
         self.in_flight
@@ -139,7 +139,7 @@ impl History {
         Ok(())
     }
 
-    /// Keeps the memory of a batch for the next one.
+    /// Keeps a batch's buffers for reuse by the next batch.
     fn keep(&mut self, mut batch: LogBatch) {
         batch.clear();
         self.spare = batch;
@@ -175,7 +175,7 @@ impl History {
         }
     }
 
-    /// Returns the last transaction of a session that is not applied yet.
+    /// Returns the session's most recent unapplied transaction.
     pub(super) fn last_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
         self.sessions_in_flight.last_of(session, &self.in_flight, self.applied)
     }
@@ -196,7 +196,7 @@ impl<C: Connection> Node<C> {
         !self.common.history.is_logging && self.has_log()
     }
 
-    /// Passes prepared transactions to the log. Returns the last one if all of them are already durable.
+    /// Passes prepared transactions to the log. Returns the last transaction if they are all durable immediately.
     ///
     /// # Errors
     /// If the log cannot be written.
@@ -239,15 +239,15 @@ impl<C: Connection> Node<C> {
         self.common.history.logged
     }
 
-    /// Records that the files on disk and the tree have the same history again, after either was replaced. The log ends
-    /// with `last`.
+    /// Records that the tree and the files on disk are back in sync after one of them was replaced. The log ends with
+    /// `last`.
     pub const fn log_ends_with(&mut self, last: Zxid) {
         self.common.history.logged = last;
         self.common.history.is_from_disk = true;
     }
 
-    /// Returns whether the tree can be restored from the files on disk and the transactions logged since. For a tree
-    /// received from a leader, this is `false` until [`Node::log_ends_with`] is called.
+    /// Returns whether the tree can be restored from the files on disk plus the transactions logged afterwards. For a
+    /// tree received from a leader, this is `false` until [`Node::log_ends_with`] is called.
     #[must_use]
     pub const fn is_from_disk(&self) -> bool {
         self.common.history.is_from_disk
@@ -255,8 +255,8 @@ impl<C: Connection> Node<C> {
 
     // Commits.
 
-    /// On a standalone server, does the work that results from requests: logs the prepared transactions, applies those
-    /// that are durable, and sends the replies. No other server needs to confirm a transaction.
+    /// Completes pending requests on a standalone server: logs the prepared transactions, applies the durable ones, and
+    /// sends the replies. No confirmation from other servers is needed.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -292,11 +292,11 @@ impl<C: Connection> Node<C> {
         Ok(())
     }
 
-    /// Applies committed transactions until they have changed about `limit` nodes, and answers the clients that wait
-    /// for them. Call again while [`Node::can_commit`] returns `true`.
+    /// Applies committed transactions until about `limit` nodes have changed, and answers the waiting clients. Call
+    /// again while [`Node::can_commit`] returns `true`.
     ///
-    /// If a client sends further requests after a write, they are answered right after the write, before any later
-    /// transaction is applied. So the requests of each client take effect in the order in which they were sent.
+    /// Requests queued after a write are answered right after that write, before any later transaction is applied. Each
+    /// client's requests therefore take effect in the order they were sent.
     pub fn commit(
         &mut self,
         replica: &mut Replica,
@@ -351,8 +351,8 @@ impl<C: Connection> Node<C> {
         if digests.counts(zxid)
             && let Verdict::Different(divergence) = replica.tree.verify(record)
         {
-            // If this server prepared the transaction, a different digest means a bug. If another server prepared it,
-            // one of the two trees was already wrong before this transaction.
+            // If this server prepared the transaction, a digest mismatch is a bug. If another server prepared it, one
+            // of the two servers' trees was already wrong beforehand.
             let is_own = matches!(self.duty, Duty::Deciding(_));
             assert!(!is_own, "the tree is not what was prepared at {}", divergence.zxid);
             digests.diverged(divergence);
@@ -401,7 +401,7 @@ impl<C: Connection> Node<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// If a transaction deletes the ephemeral nodes of a session that ends, returns this session. Returns `None` on
+    /// If the transaction deletes the ephemeral nodes of a closing session, returns that session. Always `None` on
     /// servers that did not create the transaction, because only its creator reports the deleted nodes.
     fn ended_session(&self, duty: &Duty<C>, in_flight: &InFlight) -> Option<SessionId> {
         let InFlight { record, requester } = in_flight;
@@ -412,7 +412,7 @@ impl<C: Connection> Common<C> {
         };
         let ends = match record.txn {
             Txn::CloseSession { .. } => true,
-            // A session may have too many ephemeral nodes to delete in one transaction. Some are then deleted before
+            // A session may have too many ephemeral nodes for one transaction, in which case some are deleted before
             // the session is closed.
             Txn::Delete { .. } => requester.is_none() && record.header.cxid == Xid(0) && is_closing(),
             _ => false,
@@ -428,7 +428,7 @@ impl<C: Connection> Common<C> {
         }
     }
 
-    /// Answers the syncs that no longer wait for any transaction.
+    /// Answers the syncs that are no longer waiting for a transaction.
     fn answer_syncs(&mut self, replica: &Replica, watches: &mut WatchTable<C>, outputs: &mut impl Outputs<C>) {
         while let Some(key) = self.clients.next_synced(self.history.applied) {
             self.answer_reads(key, replica, watches, outputs);
@@ -462,9 +462,8 @@ impl<C: Connection> Common<C> {
                 }
                 return;
             }
-            // The client has moved to another server. Close this connection, because later requests on it must not take
-            // effect after requests that the client has sent to the other server. Source: `FinalRequestProcessor`,
-            // ZOOKEEPER-710.
+            // The client has moved to another server. Close this connection so that its remaining requests cannot take
+            // effect after those sent to the other server. Source: `FinalRequestProcessor`, ZOOKEEPER-710.
             PendingKind::Write(_) if is_moved(&record.txn) => {
                 outputs.close(&client.conn, Close::Now);
             }
@@ -576,8 +575,8 @@ fn changed_nodes(record: &TxnRecord, replica: &Replica) -> usize {
     }
 }
 
-/// Returns whether a request was refused because another server serves its session. For a multi, Java leaders report
-/// this error in one of its elements.
+/// Returns whether a request was refused because its session has moved to another server. For a multi, Java leaders
+/// report this error in one of the elements.
 fn is_moved(txn: &Txn) -> bool {
     let is_refused = |txn: &Txn| matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code());
     match txn {
@@ -592,7 +591,7 @@ struct WatchNotifier<'a, C, O> {
     outputs: &'a mut O,
     zxid: Zxid,
     settings: &'a Settings,
-    /// The session that has ended. Set if the deletion of its ephemeral nodes must be reported.
+    /// The session that ended, if the deletion of its ephemeral nodes must be reported.
     ended: Option<SessionId>,
 }
 

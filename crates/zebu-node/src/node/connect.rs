@@ -1,4 +1,4 @@
-//! Handshakes: new sessions, and sessions that continue on another connection.
+//! Handshakes: creating sessions and resuming them on new connections.
 
 use alloc::sync::Arc;
 
@@ -97,8 +97,8 @@ impl<C: Connection> Common<C> {
         (session, requester)
     }
 
-    /// Continues a session on this connection, and closes the session's previous connection. `read_only` is the
-    /// read-only byte of the response. On a learner, `learning` is the state of its role.
+    /// Resumes a session on this connection and closes its previous connection. `read_only` is the response's read-only
+    /// byte. `learning` holds the learner state, if this server is a learner.
     pub(super) fn resume(
         &mut self,
         conn: &C,
@@ -116,16 +116,16 @@ impl<C: Connection> Common<C> {
         outputs.established(conn, handle, &response(handle, read_only));
     }
 
-    /// If a session has writes from earlier connections in flight, makes the requests on its new connection wait for
-    /// these writes. Returns whether there are any.
+    /// Makes requests on a session's new connection wait for any writes still in flight from its earlier connections.
+    /// Returns whether there are such writes.
     ///
-    /// A client that loses its connection does not know whether its last write took effect, and looks for the result as
-    /// soon as it has reconnected. For example, if it looked for its lock node a moment before the node was created, it
-    /// would create a second one, and nobody would ever delete the first.
+    /// A client that loses its connection does not know whether its last write took effect, so it checks right after
+    /// reconnecting. If it looked for its lock node just before the node was created, it would create a second one, and
+    /// the first would never be deleted.
     fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
         let due = match learning.filter(|learning| learning.has_left_behind(session)) {
-            // The writes may not have reached the leader yet. So send a sync, which the leader answers only after these
-            // writes.
+            // The writes may not have reached the leader yet, so send a sync. The leader answers it only after handling
+            // the writes.
             Some(learning) => {
                 learning.sync(session);
                 self.clients.sync(conn.id());
@@ -152,7 +152,7 @@ impl<C: Connection> Common<C> {
     }
 }
 
-/// Returns the response to a client whose session exists.
+/// Builds the connect response for a valid session.
 pub(super) fn response(handle: &SessionHandle, read_only: Option<bool>) -> ConnectResponse {
     ConnectResponse {
         timeout_ms: i32::try_from(handle.timeout_ms()).unwrap_or(i32::MAX),

@@ -1,5 +1,5 @@
-//! The part of a node that only standalone servers and leaders have: it creates and ends sessions, and handles the
-//! requests of learners. The requests of the server's own clients are handled in [`super::requests`].
+//! Logic specific to leaders and standalone servers: creating and closing sessions, and handling requests from
+//! learners. Requests from the server's own clients are handled in [`super::requests`].
 
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) const EXPIRY_BUDGET: usize = 4096;
 /// Cost of expiring a session, as a multiple of the cost of examining one. Each ephemeral node of the session adds 1.
 pub(super) const EXPIRY_COST: usize = 15;
 
-/// Maximum number of containers and TTL nodes removed in one call of [`Node::tick`]. If more removals are due, the next
+/// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
 /// call follows immediately.
 const REMOVALS_MAX: usize = 64;
 
@@ -35,7 +35,7 @@ pub(super) struct Deciding {
     pub(super) sweep: Sweep,
     /// `None` on a standalone server.
     pub(super) leading: Option<Leading>,
-    /// Whether the tree is being replaced with that of a snapshot. Clients cannot write in the meantime.
+    /// Whether the tree is being restored from a snapshot. Clients cannot write in the meantime.
     pub(super) is_restoring: bool,
 }
 
@@ -46,11 +46,11 @@ pub(super) struct Leading {
     /// Recently closed global sessions. Learners may not know yet that they are closed.
     pub(super) recently_ended: RecentlyEndedSessions,
     pub(super) membership: Membership,
-    /// The configuration created by the last reconfiguration. Cleared when the driver reads it.
+    /// The configuration produced by the last reconfiguration. Cleared when the driver reads it.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
     /// The reason why the last reconfiguration was refused. Cleared when the driver reads it.
     pub(super) refusal: Option<ReconfigRefusal>,
-    /// Number of syncs that this server's own clients have requested since the driver last read this number.
+    /// Number of syncs requested by this server's own clients. Reset when the driver reads it.
     pub(super) new_syncs: usize,
 }
 
@@ -145,8 +145,8 @@ impl Deciding {
         requester: Option<Requester>,
         now: Now,
     ) {
-        // The transaction that closes a session lists the session's ephemeral nodes. If the list is too long, the
-        // transaction could not be read back from the log. So delete some of the nodes first, in separate transactions.
+        // A closeSession transaction lists the session's ephemeral nodes. If the list were too long, the transaction
+        // could not be read back from the log, so delete some of the nodes first in separate transactions.
         let (tree, history) = (replica.tree(), &mut common.history);
         let ephemerals = self.pending.ephemerals(tree, session);
         let mut bytes: usize = ephemerals.iter().map(|path| path.len() + 4).sum();
@@ -166,8 +166,8 @@ impl Deciding {
         common.clients.sessions.set_closing(session);
     }
 
-    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. Keeps TTL nodes that only look
-    /// like ephemeral nodes, because `extendedTypesEnabled` is off: see [`zebu_tree::Tree::hidden_ttl_ms`].
+    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. Spares TTL nodes, which look
+    /// like ephemeral nodes when `extendedTypesEnabled` is off: see [`zebu_tree::Tree::hidden_ttl_ms`].
     pub(super) fn close_orphans<C: Connection>(&mut self, common: &mut Common<C>, replica: &Replica, now: Now) {
         let tree = replica.tree();
         for session in tree.sessions_with_ephemerals() {
@@ -199,13 +199,13 @@ impl Deciding {
 
 impl<C: Connection> Node<C> {
     /// Expires sessions and removes containers. Only leaders and standalone servers do this. Drivers call
-    /// [`Node::expire`], which includes local sessions.
+    /// [`Node::expire`] instead, which also expires local sessions.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
     ///
-    /// A session does not expire while its client waits for a reply. The delay is this server's fault, and the server
-    /// may not be reading the client's messages during the delay. (In Java ZooKeeper, the sessions of all writing
-    /// clients expire if a disk hangs.)
+    /// A session does not expire while its client is waiting for a reply: the delay is the server's fault, and the
+    /// server may not be reading from the client in the meantime. (In Java ZooKeeper, a hung disk expires the sessions
+    /// of all clients that are writing.)
     pub fn tick(&mut self, replica: &Replica, now: Now) -> Vec<Expired> {
         match &mut self.duty {
             Duty::Deciding(deciding) => deciding.tick(&mut self.common, replica, now),
@@ -213,21 +213,21 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Deletes the ephemeral nodes of sessions that no longer exist, by closing these sessions. Another server
-    /// implementation may leave such nodes in the data directory when it crashes. Call this function right after
-    /// creating the node of a standalone server.
+    /// Closes sessions that no longer exist but still own ephemeral nodes, which deletes those nodes. Other server
+    /// implementations may leave such nodes in the data directory after a crash. On a standalone server, call this
+    /// right after creating the `Node`.
     pub fn close_orphans(&mut self, replica: &Replica, now: Now) {
         if let Duty::Deciding(deciding) = &mut self.duty {
             deciding.close_orphans(&mut self.common, replica, now);
         }
     }
 
-    /// Checks, on behalf of a learner, whether the session of a returning client still exists. If the session exists,
-    /// the learner serves it from now on.
+    /// Checks, on behalf of a learner, whether a reconnecting client's session still exists. If so, the learner takes
+    /// over the session.
     ///
-    /// Send the answer only after the results of all transactions that the session has in flight
-    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the reply to
-    /// the client's next one.
+    /// Send the answer only after the results of all the session's in-flight transactions
+    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the
+    /// reply to the client's next request.
     ///
     /// Source: `LearnerHandler`, `LeaderZooKeeperServer.checkIfValidGlobalSession`.
     pub fn learner_revalidates(
@@ -251,8 +251,7 @@ impl<C: Connection> Node<C> {
         is_valid
     }
 
-    /// Returns the last transaction of a session that is prepared but not yet applied. First updates the index of such
-    /// transactions.
+    /// Returns the session's last prepared but unapplied transaction, after updating the index of such transactions.
     pub fn look_up_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
         self.common.history.last_in_flight(session)
     }

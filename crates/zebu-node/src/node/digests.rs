@@ -1,4 +1,4 @@
-//! Compares the tree with the digests that transactions contain.
+//! Checks the tree against the digests carried by transactions.
 
 use zebu_proto::Zxid;
 use zebu_tree::Divergence;
@@ -6,13 +6,13 @@ use zebu_tree::Divergence;
 /// Value of `Digests::from` while the tree is fuzzy and cannot be compared with any digest.
 const FUZZY: Zxid = Zxid(i64::MAX);
 
-/// Compares the tree with the digests in transactions, and counts the differences.
+/// Checks the tree against transaction digests and counts mismatches.
 pub(super) struct Digests {
-    /// Digests are not compared before this transaction, because the tree may contain some effects of later
-    /// transactions. [`FUZZY`] if the first reliable transaction is not known yet.
+    /// The transaction at which digest checks start. Until then, the tree may contain some effects of later
+    /// transactions. [`FUZZY`] if the starting point is not known yet.
     pub(super) from: Zxid,
-    /// Number of transactions after which the tree's digest differed from the leader's, including those replayed from
-    /// the log.
+    /// Number of transactions, including those replayed from the log, after which the tree's digest differed from the
+    /// leader's.
     pub(super) divergences: u64,
     pub(super) last_divergence: Option<Divergence>,
 }

@@ -1,5 +1,5 @@
-//! Changes or refuses requests that would make a Java leader, and with it the ensemble, fail or hang. A zebu leader
-//! refuses these requests itself, but a learner does not know which implementation its leader runs.
+//! Rewrites or refuses requests that would crash or hang a Java leader, and with it the ensemble. A zebu leader refuses
+//! these requests itself, but a learner does not know which implementation its leader runs.
 //!
 //! Source: `PrepRequestProcessor`, `DataTree.createNode`.
 
@@ -13,7 +13,7 @@ use zebu_proto::jute::DecodeError;
 use zebu_proto::{CreateMode, ErrorCode, OpCode};
 use zebu_tree::{is_too_deep, quota};
 
-/// Returns the body of a client's write in a form that every leader either carries out or refuses. Returns `body`
+/// Returns the body of a client's write in a form that any leader can safely execute or refuse. Returns `body`
 /// unchanged if the request is already safe.
 ///
 /// # Errors
@@ -29,8 +29,8 @@ pub(super) fn safe_for_any_leader<'a>(
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // Every leader creates a transaction to refuse an empty multi, so the client gets a reply. Some leaders never
-        // answer other multis that cannot be decoded.
+        // Substitute an empty multi: every leader refuses it with a transaction, so the client gets a reply. Some
+        // leaders never answer other malformed multis.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
         // A Java leader creates no transaction for a request that it cannot decode, so the client would never get a
         // reply.
@@ -56,8 +56,8 @@ fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Finds the elements of a multi that would make a Java leader fail. Replaces each with an element that every leader
-/// refuses for the same reason. Returns `None` if there are no such elements.
+/// Replaces each element of a multi that would make a Java leader fail with one that any leader safely refuses for the
+/// same reason. Returns `None` if nothing needs replacing.
 fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     let texts: Vec<Option<String>> = multi.ops.iter().map(readable_data).collect();
     let mut is_fatal = false;
@@ -77,7 +77,7 @@ fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     })
 }
 
-/// Returns `op` in a form that every leader either carries out or refuses, and whether `op` had to be changed.
+/// Returns `op` in a form that any leader can safely execute or refuse, and whether `op` had to be changed.
 fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     let mut was_fatal = false;
     match &mut op {
@@ -101,8 +101,8 @@ fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     (op, was_fatal)
 }
 
-/// Returns whether a Java server would fail when it applies this create, or a later change that results from it. The
-/// server would fail again at every start, when it replays its log.
+/// Returns whether a Java server would fail while applying this create or a later change caused by it. The server would
+/// then fail on every restart, while replaying its log.
 fn is_fatal(create: &CreateRequest<'_>) -> bool {
     is_too_deep(&create.path) || !is_sequential(create) && quota::is_fatal(&create.path)
 }

@@ -1,5 +1,5 @@
-//! The learner's part of a node. It forwards its clients' writes to the leader, and recognizes the resulting
-//! transactions among the leader's proposals.
+//! The learner side of a node. Forwards client writes to the leader and recognizes the resulting transactions among the
+//! leader's proposals.
 //!
 //! Source: `FollowerRequestProcessor`, `ObserverRequestProcessor`, `CommitProcessor`, `LearnerSessionTracker`.
 
@@ -21,14 +21,14 @@ use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::SessionTracker;
 
-/// A client that has reconnected and waits until the leader confirms its session.
+/// A reconnected client waiting for the leader to confirm its session.
 struct Revalidating<C> {
     conn: C,
     timeout_ms: i32,
     read_only: Option<bool>,
 }
 
-/// Clients that wait until the leader confirms their sessions, indexed by session and by connection.
+/// Clients waiting for the leader to confirm their sessions, indexed by session and by connection.
 struct Revalidations<C> {
     waiting: BTreeMap<SessionId, Revalidating<C>>,
     sessions: BTreeMap<ConnId, SessionId>,
@@ -67,15 +67,15 @@ impl<C: Connection> Revalidations<C> {
 
 /// State that only a learner has.
 pub(super) struct Learning<C> {
-    /// Messages to send to the leader, in this order.
+    /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
-    /// Forwarded writes whose connections have closed, by session. Their transactions arrive before those of all later
-    /// requests that the session sends to this server.
+    /// Forwarded writes whose connections have closed, keyed by session. Their transactions arrive before those of any
+    /// later request that the session sends to this server.
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
-    /// Clients that have reconnected and wait until the leader confirms their sessions.
+    /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// The server to which each session's client was last connected: this one or one of its observers. Contains only
-    /// sessions that an observer has asked for.
+    /// The server to which each session's client last connected: this server or one of its observers. Only includes
+    /// sessions that an observer has asked to revalidate.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     heard_since: Millis,
@@ -86,8 +86,8 @@ pub(super) struct Learning<C> {
     pub(super) seen_at: Millis,
 }
 
-/// Maximum number of times per tick that client activity is reported to the leader. This is enough to keep sessions
-/// alive, which last at least two ticks.
+/// Maximum number of client activity reports sent to the leader per tick. Sessions last at least two ticks, so this is
+/// enough to keep them alive.
 const ACTIVITY_REPORTS_PER_TICK_MAX: u64 = 8;
 
 impl<C: Connection> Learning<C> {
@@ -148,9 +148,9 @@ impl<C: Connection> Learning<C> {
         outputs: &mut impl Outputs<C>,
     ) {
         let session = request.session;
-        // Close the client's previous connection. A late request on it would reach the leader after this REVALIDATE,
-        // and its transaction would follow the leader's answer. This server could then take the transaction for the
-        // result of a request on the new connection.
+        // Close the client's previous connection. A late request on it would reach the leader after this REVALIDATE, so
+        // its transaction would arrive after the leader's answer. This server could then mistake the transaction for
+        // the result of a request on the new connection.
         self.leave(clients, session, outputs);
         let waiting = Revalidating {
             conn: conn.clone(),
@@ -164,8 +164,8 @@ impl<C: Connection> Learning<C> {
         self.forwards.push(LearnerMessage::Revalidate { session, timeout_ms });
     }
 
-    /// Handles a client that has left this server or has returned on another connection. Closes the session's previous
-    /// connection, and remembers the writes that this connection has in flight.
+    /// Handles a client that has left this server or reconnected. Closes the session's previous connection and
+    /// remembers its in-flight writes.
     pub(super) fn leave(&mut self, clients: &mut Clients<C>, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(client) = clients.unbind(session) {
             outputs.close(&client.conn, Close::Now);
@@ -189,7 +189,7 @@ impl<C: Connection> Learning<C> {
         }
     }
 
-    /// Returns whether a session has writes from earlier connections whose transactions have not been applied yet.
+    /// Returns whether a session has unapplied writes from earlier connections.
     pub(super) fn has_left_behind(&self, session: SessionId) -> bool {
         self.left_behind.contains_key(&session)
     }
@@ -208,8 +208,8 @@ impl<C: Connection> Learning<C> {
         self.forward(&request, Bytes::copy_from_slice(&path));
     }
 
-    /// Remembers a disconnecting client that was active since the last report to the leader. Otherwise its session would
-    /// expire too early: the leader counts the timeout from the last report.
+    /// Remembers a disconnecting client that has been active since the last report to the leader. The leader measures
+    /// the timeout from the last reported activity, so the session would otherwise expire too early.
     pub(super) fn note_departed(&mut self, sessions: &SessionTracker, client: &Client<C>) {
         let Some(handle) = sessions.handle(client.conn.session()) else {
             return;
@@ -224,7 +224,7 @@ impl<C: Connection> Learning<C> {
         self.revalidating.disconnected(conn);
     }
 
-    /// Returns all connections that wait for the leader.
+    /// Returns all connections waiting for the leader.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &C> {
         self.revalidating.connections()
     }
@@ -234,16 +234,16 @@ impl<C: Connection> Learning<C> {
         self.left_behind.remove(&session);
     }
 
-    /// Returns the client of this server that waits for `record`, a transaction from the leader.
+    /// Returns the local client waiting for `record`, a transaction from the leader.
     ///
-    /// Some clients restart their request numbers on each connection. So a request on an earlier connection may have
-    /// the same number as a request on the current one, and their transactions must be distinguished. If the earlier
-    /// connection was to this server, the node knows which of that connection's transactions have not arrived yet. If
-    /// it was to another server, its transactions arrive before the leader confirms the session.
+    /// Some clients restart their xids on each connection, so requests on an old and a new connection can share an xid,
+    /// and their transactions must not be confused. If the old connection was to this server, the node knows which of
+    /// its transactions are still outstanding. If it was to another server, its transactions arrive before the leader
+    /// confirms the session.
     ///
-    /// One case is not covered: the previous server forwards a request only after the leader has confirmed the session,
-    /// and the leader refuses this request. This server can then mistake the error for the result of its own request
-    /// with the same number, and the client never receives the real reply to that request.
+    /// One case is not covered: the previous server forwards a request after the leader has confirmed the session, and
+    /// the leader refuses it. This server may then mistake the error for the result of its own request with the same
+    /// xid, and the client never receives the real reply.
     pub(super) fn requester_of(&mut self, clients: &Clients<C>, record: &TxnRecord) -> Option<Requester> {
         let answers = |xid: Xid, op: i32| {
             xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
@@ -276,8 +276,8 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// If it is time to report client activity again, returns the time of the previous report, and the sessions that were
-    /// active since then and whose clients have disconnected.
+    /// If an activity report is due, returns the time of the previous report, along with the sessions that have been
+    /// active since then but have disconnected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -295,10 +295,9 @@ impl<C: Connection> Node<C> {
         learning.map_or_else(Vec::new, |learning| core::mem::take(&mut learning.forwards))
     }
 
-    /// Completes the oldest waiting sync. On a learner, call this function when the leader has confirmed that this
-    /// server knows every acknowledged transaction. On a leader, call it when the quorum has confirmed that this server
-    /// still leads. The client gets the reply once all transactions committed so far are applied. Returns `false` if no
-    /// sync is waiting.
+    /// Completes the oldest pending sync. On a learner, call this once the leader confirms that the learner has every
+    /// acknowledged transaction. On a leader, call it once a quorum confirms its leadership. The client gets the reply
+    /// when all transactions committed so far are applied. Returns `false` if no sync is pending.
     pub fn synced(&mut self) -> bool {
         let wanted = self.common.history.last_committed();
         self.common.clients.synced(wanted)
@@ -307,8 +306,8 @@ impl<C: Connection> Node<C> {
     /// Handles the leader's answer to REVALIDATE.
     pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
-        // The client has disconnected or reconnected since the leader was asked. If it has reconnected, the leader will
-        // also answer the request for the newer connection.
+        // The client has disconnected or reconnected since the REVALIDATE was sent. If it reconnected, the leader will
+        // also answer the REVALIDATE for the new connection.
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
@@ -325,11 +324,11 @@ impl<C: Connection> Node<C> {
             .resume(&waiting.conn, &handle, read_only, Some(learning), outputs);
     }
 
-    /// Handles an observer's request for the session of a client that has connected to the observer.
+    /// Handles an observer's request to revalidate the session of one of its clients.
     ///
-    /// If the client still has a connection to this server, closes it immediately. Otherwise a late request on it could
-    /// reach the leader after the observer's request. The observer could then take the resulting transaction for the
-    /// result of a request on its own connection to the client.
+    /// If the client is still connected to this server, closes that connection immediately. Otherwise a late request on
+    /// it could reach the leader after the observer's request, and the observer could mistake the resulting transaction
+    /// for the result of a request that it forwarded itself.
     pub fn observer_serves(&mut self, observer: LearnerKey, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(learning) = self.duty.learning() {
             learning.leave(&mut self.common.clients, session, outputs);
@@ -337,9 +336,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles an observer's request for a session that no longer exists. Forgets which server the session's client was
-    /// connected to. Normally, the node forgets this when it applies the transaction that closes the session, but that
-    /// transaction has already been applied.
+    /// Handles an observer's request to revalidate a session that no longer exists, by forgetting the session's owner.
+    /// The owner is normally forgotten when the closeSession transaction is applied, but here that has already
+    /// happened.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);
@@ -347,8 +346,8 @@ impl<C: Connection> Node<C> {
     }
 
     /// Returns whether a write that an observer forwards through this server may take effect. The leader sees this
-    /// server and its observers as a single learner. So the leader cannot detect a late request from a client that has
-    /// moved from one of these servers to another.
+    /// server and its observers as a single learner, so it cannot detect a late request from a client that has moved
+    /// between them.
     pub fn may_write(&self, observer: LearnerKey, session: SessionId) -> bool {
         let Duty::Learning(learning) = &self.duty else {
             return true;
@@ -360,7 +359,7 @@ impl<C: Connection> Node<C> {
     /// Appends a transaction from the leader. The transaction is logged unchanged, and applied once it is committed.
     ///
     /// # Errors
-    /// If the transaction cannot be decoded, or if its zxid differs from that of the leader's packet.
+    /// If the transaction cannot be decoded, or its zxid does not match the zxid in the leader's packet.
     pub fn append(&mut self, zxid: Zxid, txn: &[u8]) -> Result<(), AppendError> {
         self.common.history.append(zxid, txn)
     }
@@ -368,9 +367,9 @@ impl<C: Connection> Node<C> {
     /// Returns the sessions to report in the reply to a leader's ping, with their timeouts in milliseconds. These are
     /// the sessions that were active since the last report or are waiting for a reply.
     ///
-    /// Finding these sessions requires a pass over all clients, and pings can be frequent: the leader sends one every
-    /// half tick, and one for each sync. Therefore the result is empty until a fraction of a tick has passed since the
-    /// last report.
+    /// Finding these sessions requires a scan of all clients, and pings can be frequent: the leader sends one every
+    /// half tick, plus one per sync. The result is therefore empty until a fraction of a tick has passed since the last
+    /// report.
     pub fn heard_of(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         let tick_ms = self.common.config.tick_ms;
         let report = self

@@ -1,12 +1,12 @@
-//! Sessions that exist only on this server, and read-only service without an ensemble.
+//! Local sessions, which exist only on this server, and read-only mode for a server cut off from its ensemble.
 //!
 //! A *local session* is created, renewed, expired and closed without a transaction. It may write like any other
-//! session, but cannot own ephemeral nodes. Before it creates its first ephemeral node, a separate transaction makes it
-//! global. A local session ends when its server's role ends. A client that returns later, or connects to another
-//! server, is informed that its session has expired.
+//! session, but cannot own ephemeral nodes: before it creates its first one, a separate transaction makes the session
+//! global. A local session ends when its server's role ends. A client that reconnects after that, or connects to
+//! another server, finds its session expired.
 //!
-//! A *read-only* server has lost its ensemble, or has not found it yet. Clients that accept read-only service can read
-//! its state, but cannot change it. All sessions that it creates are local.
+//! A *read-only* server has lost its ensemble or has not found it yet. Clients that allow read-only mode can read from
+//! the server but not write. All sessions created by such a server are local.
 //!
 //! Source: `UpgradeableSessionTracker`, `QuorumZooKeeperServer.checkUpgradeSession`,
 //! `LeaderSessionTracker.checkSession`, `ReadOnlyZooKeeperServer`, `ReadOnlyRequestProcessor`.
@@ -27,7 +27,7 @@ use crate::connection::{Close, Connection, Outputs};
 use crate::session::{Expired, SessionHandle, SessionTracker};
 
 impl<C: Connection> Node<C> {
-    /// Returns the sessions that only this server knows.
+    /// Returns the sessions known only to this server.
     #[must_use]
     pub const fn local_sessions(&self) -> &SessionTracker {
         &self.common.clients.local
@@ -124,8 +124,8 @@ impl<C: Connection> Node<C> {
         if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
-        // Refuse the request without a transaction. Java ZooKeeper creates a transaction for this error. If the request
-        // is a multi, Java forwards it to the leader, which refuses its elements as if the session had expired.
+        // Refuse the request without a transaction, unlike Java ZooKeeper, which creates one for this error. For a
+        // multi, Java forwards the request to the leader, which refuses its elements as if the session had expired.
         if !self.common.config.local_session_upgrading {
             return Some(PendingKind::Refused(ErrorCode::EphemeralOnLocalSession));
         }
@@ -133,7 +133,7 @@ impl<C: Connection> Node<C> {
         None
     }
 
-    /// Makes a local session global. The transaction that does this precedes all later transactions of the session.
+    /// Makes a local session global. The upgrade transaction precedes all of the session's later transactions.
     fn upgrade(&mut self, session: SessionId, now: Now) {
         let clients = &mut self.common.clients;
         let Some(handle) = clients.local.release(session) else {
@@ -171,7 +171,7 @@ impl<C: Connection> Node<C> {
 
 /// Global sessions that ended recently.
 pub(super) struct RecentlyEndedSessions {
-    /// Minimum time for which ended sessions are remembered. This is the maximum session timeout, so no live client is
+    /// Minimum time to remember an ended session. Equal to the maximum session timeout, since no live client stays
     /// silent for longer.
     kept_ms: u64,
     lately: BTreeSet<SessionId>,
@@ -212,8 +212,8 @@ const fn is_create(op: OpCode) -> bool {
     )
 }
 
-/// Returns whether a write creates an ephemeral node. (Java ZooKeeper checks only two of the four create operations. No
-/// client uses the ephemeral flags with the other two on purpose, and the resulting node is the same.)
+/// Returns whether a write creates an ephemeral node. (Java ZooKeeper checks only two of the four create operations.
+/// The other two produce the same node if given ephemeral flags, although no client does that on purpose.)
 pub(super) fn makes_ephemeral(request: &Request<'_>) -> bool {
     let is_ephemeral =
         |create: &CreateRequest<'_>| CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_ephemeral);

@@ -1,9 +1,9 @@
 //! State of sessions, prepared transactions and waiting requests.
 //!
-//! A [`Node`] consists of state that all roles share, and state that is specific to the current role (its `duty`).
-//! Requests of clients arrive in `requests`. A standalone server or a leader turns writes into transactions there. A
-//! learner forwards them to the leader, and receives the resulting transactions as proposals (`learn`). Committed
-//! transactions take effect in the same way in all roles (`commit`).
+//! A [`Node`] consists of state shared by all roles and state specific to the current role (its `duty`). Client
+//! requests arrive in `requests`, where a standalone server or leader turns writes into transactions. A learner instead
+//! forwards writes to the leader and receives the resulting transactions as proposals (`learn`). Committed transactions
+//! are applied the same way in all roles (`commit`).
 //!
 //! When a role ends, its state and the clients are discarded. Only the transactions in flight are kept.
 
@@ -44,7 +44,7 @@ mod sessions_in_flight;
 pub struct NodeConfig {
     /// Server id. A standalone server always uses 1 in its session ids.
     pub sid: Sid,
-    /// A random number that each process chooses for its session ids. See [`first_session_id`].
+    /// A random per-process value mixed into session ids. See [`first_session_id`].
     pub session_salt: u16,
     /// `tickTime` in milliseconds. Sessions expire in buckets of this width.
     pub tick_ms: u64,
@@ -81,7 +81,7 @@ pub struct Now {
 pub struct PendingConnect {
     /// Highest zxid that the client has seen.
     pub last_zxid_seen: Zxid,
-    /// Session timeout that the client requests. The server adjusts values outside its limits.
+    /// Session timeout requested by the client. The server clamps it to the configured limits.
     pub timeout_ms: i32,
     /// Session to resume, or [`SessionId::NONE`].
     pub session: SessionId,
@@ -110,8 +110,8 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
-/// The server to which a session's client was last connected, as known to a leader or to a follower with observers.
-/// Kept after the client disconnects, to recognize late requests from other servers.
+/// The server to which a session's client last connected. Tracked by leaders and by followers with observers. Kept
+/// after the client disconnects, to recognize late requests from other servers.
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,7 +183,7 @@ impl<C: Connection> Common<C> {
         session
     }
 
-    /// Returns whether this server issued a session id.
+    /// Returns whether this server issued the given session id.
     const fn has_made(&self, session: SessionId) -> bool {
         let made_by = session.0.cast_unsigned() >> 56;
         made_by == server_byte(self.config.sid, self.settings.owner_rules) as u64
@@ -205,10 +205,10 @@ impl<C: Connection> Common<C> {
 }
 
 impl<C: Connection> Node<C> {
-    /// Creates the node of a standalone server with the state of `replica`. All sessions start with their full timeout.
+    /// Creates a standalone server's node from the state in `replica`. All sessions start with their full timeout.
     ///
-    /// Java ZooKeeper ignores a `myid` file in the data directory of a standalone server, and always issues session ids
-    /// as server 1. The node does the same.
+    /// Like Java ZooKeeper, a standalone server ignores any `myid` file in its data directory and always issues session
+    /// ids as server 1.
     ///
     /// Source: `ZooKeeperServer.createSessionTracker`.
     #[must_use]
@@ -217,8 +217,8 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // The tree is fuzzy: it needs further transactions, but the log lacks them, and a standalone server cannot
-            // get them from other servers. So count this as a digest mismatch.
+            // The tree is still fuzzy: the log lacks transactions that it needs, and a standalone server cannot fetch
+            // them from anywhere else. Count this as a digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -245,7 +245,7 @@ impl<C: Connection> Node<C> {
 
     // Roles.
 
-    /// Returns the role of this server towards its clients.
+    /// Returns this server's role, as seen by its clients.
     #[must_use]
     pub const fn role(&self) -> NodeRole {
         match &self.duty {
@@ -257,7 +257,7 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Enters the role of leader, once its epoch is established and all transactions in its history are applied.
+    /// Enters the leader role. Call this once the epoch is established and the server's whole history is applied.
     ///
     /// # Panics
     /// If a transaction is not applied.
@@ -278,19 +278,19 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the role of learner, once the leader of `epoch` is established. Some committed transactions may not be
+    /// Enters the learner role, once the leader of `epoch` is established. Some committed transactions may not be
     /// applied yet.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
         common.begin_role(replica, now);
         common.history.begun = Zxid::epoch_start(epoch);
-        // Some transactions changed the tree while the leader was sending it. The leader sends and commits all of them
-        // before it sends UPTODATE. Source: `LearnerHandler.run`, before UPTODATE.
+        // Transactions may have changed the tree while the leader was sending it. The leader sends and commits all of
+        // them before UPTODATE. Source: `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }
 
-    /// Starts to serve read-only clients, because the server has not found a leader for some time.
+    /// Starts serving read-only clients, after the server has been without a leader for some time.
     ///
     /// # Panics
     /// If the server has another role.
@@ -312,7 +312,7 @@ impl<C: Connection> Node<C> {
         let mut abandoned = Abandoned::default();
         for client in clients.all() {
             outputs.close(&client.conn, Close::Now);
-            // Do not count requests that wait for a transaction prepared here: they are counted below, with the
+            // Skip requests waiting for a transaction prepared here: they are counted below, along with the
             // transaction.
             let waiting = client.queue.iter();
             waiting
@@ -334,8 +334,8 @@ impl<C: Connection> Node<C> {
         abandoned
     }
 
-    /// Continues with a new tree, which was read from disk or received from the leader. A fuzzy tree was captured while
-    /// it was changing. It is consistent only after the transactions that the leader sends with it have been applied.
+    /// Switches to a new tree, read from disk or received from the leader. A fuzzy tree is one captured during writes.
+    /// It becomes consistent only once the transactions that the leader sends with it have been applied.
     ///
     /// # Panics
     /// If this server serves clients.
@@ -360,7 +360,7 @@ impl<C: Connection> Node<C> {
         self.common.history.in_flight.len()
     }
 
-    /// Returns whether any client waits for a reply.
+    /// Returns whether any client is waiting for a reply.
     #[must_use]
     pub fn has_waiting(&self) -> bool {
         self.common.clients.all().any(|client| !client.queue.is_empty())
@@ -384,14 +384,14 @@ impl<C: Connection> Node<C> {
         self.common.history.last_prepared
     }
 
-    /// Returns the number of times that the tree's digest differed from the leader's, and the last difference.
+    /// Returns the number of digest mismatches with the leader's tree, and the most recent mismatch.
     #[must_use]
     pub const fn divergences(&self) -> (u64, Option<Divergence>) {
         let digests = &self.common.history.digests;
         (digests.divergences, digests.last_divergence)
     }
 
-    /// Takes the transactions to be logged, and puts `empty` in their place to reuse its memory. See also
+    /// Takes the batch of transactions to be logged and replaces it with `empty`, whose memory is reused. See also
     /// [`Node::write_log`].
     pub fn take_log(&mut self, empty: LogBatch) -> LogBatch {
         core::mem::replace(&mut self.common.history.log, empty)
@@ -435,14 +435,14 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that clients were served for `ms` milliseconds since the last call of [`Node::expire`], although the
-    /// node itself had to wait. Without this call, the node would mistake a long wait for a pause of the whole process,
-    /// and extend all sessions.
+    /// Records that the server kept serving clients for `ms` milliseconds since the last call to [`Node::expire`],
+    /// while the node itself was blocked. Otherwise the node would mistake a long wait for a pause of the whole
+    /// process, and extend all sessions.
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }
 
-    /// Expires sessions and removes containers. Returns the time at which to call this function again.
+    /// Expires sessions and removes containers. Returns when to call this function next.
     pub fn expire<H: Host<Conn = C>>(&mut self, host: &mut H) -> Millis {
         let now = host.now();
         let (expired, expired_local) =

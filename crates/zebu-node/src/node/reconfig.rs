@@ -21,7 +21,7 @@ pub struct Membership {
     pub last_seen: Arc<QuorumConfig>,
     /// Whether `last_seen` is not committed yet.
     pub is_changing: bool,
-    /// The leader, and all followers that have its history, including those without a vote. Observers are not included.
+    /// The leader and all followers in sync with it, including non-voting followers. Observers are not included.
     pub synced: BTreeSet<zebu_proto::Sid>,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Change<'a> {
     pub(super) joining: Option<&'a str>,
     pub(super) leaving: Option<&'a str>,
     pub(super) new_members: Option<&'a str>,
-    /// The configuration version that the client expects the ensemble to have; −1 for any version.
+    /// The current configuration version, as expected by the client; −1 matches any version.
     pub(super) config_id: i64,
 }
 
@@ -52,21 +52,21 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Returns the configuration made by the last change, or `None` if an earlier call has returned it. The
-    /// configuration's version is the zxid of its transaction.
+    /// Takes the configuration produced by the last change; `None` if it has already been taken. The configuration's
+    /// version is the zxid of its transaction.
     pub fn take_reconfig(&mut self) -> Option<Arc<QuorumConfig>> {
         self.duty.leading()?.reconfig.take()
     }
 
-    /// Returns the reason why the last change was refused, or `None` if an earlier call has returned it.
+    /// Takes the reason why the last change was refused; `None` if it has already been taken.
     pub fn take_refusal(&mut self) -> Option<ReconfigRefusal> {
         self.duty.leading()?.refusal.take()
     }
 }
 
 impl Deciding {
-    /// Creates the transaction that changes the configuration, or refuses the change. A change that is not refused is
-    /// then marked as in progress.
+    /// Creates the transaction for a configuration change, or refuses the change. An accepted change is marked as in
+    /// progress.
     ///
     /// Source: `PrepRequestProcessor.pRequest2Txn`.
     pub(super) fn reconfig(
@@ -132,9 +132,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // The new configuration's version is the zxid of this transaction. Members would ignore the new configuration if
-    // its version were not higher than the current one. This happens only if the current version was not created by an
-    // ensemble, because every leader starts a later epoch than that of the current configuration.
+    // The new configuration's version is this transaction's zxid, and members ignore a configuration unless its version
+    // is higher than the current one. Every leader starts an epoch later than the current configuration's, so this
+    // check can only fail if the current version did not come from an ensemble.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

@@ -53,8 +53,8 @@ impl ClientRequests {
     }
 }
 
-/// Returns whether the node must handle a request even if its connection has no other request in flight. This is the
-/// case for every write, and in an ensemble also for every sync.
+/// Returns whether a request must go through the node even if its connection has nothing else in flight. This applies
+/// to all writes and, in an ensemble, to syncs.
 #[inline]
 #[must_use]
 pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
@@ -110,8 +110,8 @@ pub(super) enum PendingKind {
     Write(Create2Elements),
     /// The request waits for earlier writes on its connection.
     Read { ids: Arc<[Id]>, body: Box<[u8]> },
-    /// The request waits until the leader has confirmed that it still leads. It then waits until all transactions that
-    /// were committed at that time are applied.
+    /// The request waits for the leader to confirm its leadership, and then for all transactions committed by that time
+    /// to be applied.
     Sync {
         body: Box<[u8]>,
         /// The last transaction that must be applied before the client gets its reply. `None` until the sync has been
@@ -125,9 +125,8 @@ pub(super) enum PendingKind {
     /// The request arrived after the connection had lost its session. It waits for earlier writes, and is then dropped
     /// without a reply.
     Dropped,
-    /// Not a request, but a barrier: later requests wait until the writes that the session sent on its earlier
-    /// connections have taken effect. `due` is the last transaction that must be applied; `None` until the leader has
-    /// answered.
+    /// Not a request, but a barrier: later requests wait until the session's writes from earlier connections have taken
+    /// effect. `due` is the last transaction that must be applied; `None` until the leader has answered.
     EarlierWrites { due: Option<Zxid> },
     /// The request is a handshake and waits for the transaction that creates the session.
     Connect {
@@ -147,7 +146,7 @@ impl PendingKind {
         }
     }
 
-    /// Returns whether the request causes a transaction and waits for it.
+    /// Returns whether the request produces a transaction and must wait for it.
     pub(super) const fn needs_transaction(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Connect { .. })
     }
@@ -165,9 +164,9 @@ pub(super) struct Requester {
 impl<C: Connection> Node<C> {
     /// Handles requests from a client with a session.
     ///
-    /// If the session has ended or moved to another connection, the requests are dropped. This connection is about to
-    /// be closed, and its older requests must not take effect after newer ones on the other connection. Java ZooKeeper
-    /// checks this only if the session has moved to another server, and then reports an error.
+    /// If the session has ended or moved to another connection, the requests are dropped: the old connection is about
+    /// to close, and its requests must not take effect after those on the new one. Java ZooKeeper only detects a move
+    /// to another server, and reports an error in that case.
     ///
     /// Returns the requests that will never be answered because their connection has already closed.
     pub fn requests(&mut self, replica: &Replica, requests: &ClientRequests, now: Now) -> Abandoned {
@@ -252,8 +251,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Starts a sync. Before the client gets a reply, this server must know every acknowledged transaction. On a
-    /// learner, the leader confirms this; on a leader, the quorum does.
+    /// Starts a sync. Before replying, this server must have every acknowledged transaction. A learner gets
+    /// confirmation of this from the leader, and a leader gets it from the quorum.
     fn sync(&mut self, conn: ConnId, request: &SessionRequest<'_>) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
@@ -273,9 +272,9 @@ impl<C: Connection> Node<C> {
     /// Handles a request from a learner: a write from one of its clients, or the creation or end of a session. The
     /// result is always a transaction, because the learner waits for one with this session and xid.
     ///
-    /// This also applies to operations that clients should not request. Java learners forward a client's request even
-    /// if its opcode is that of a check (before 3.8.5 and 3.9.3), of a container deletion by the leader, or of a
-    /// session creation. A Java leader carries out such a container deletion without checking ACLs.
+    /// Even operations that clients should never send produce a transaction. Java learners forward client requests with
+    /// the opcode of a check (before 3.8.5 and 3.9.3), of the leader's internal container deletion, or of a session
+    /// creation. A Java leader executes such a container deletion without checking ACLs.
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -288,9 +287,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a closed connection. The caller must remove its watches. Requests that wait for earlier ones are
-    /// dropped; the result contains their number and total length. Writes continue: for each write that this server has
-    /// turned into a transaction, [`Outputs::abandoned`] is called once the write has been applied.
+    /// Handles a closed connection. The caller must remove the connection's watches. Requests still waiting for earlier
+    /// ones are dropped, and their count and total length are returned. Writes that this server has already turned into
+    /// transactions continue, and [`Outputs::abandoned`] is called for each once it is applied.
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some((client, was_bound)) = self.common.clients.remove(conn) else {
@@ -311,8 +310,8 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // Count this write now. After the client has disconnected, a learner can no longer tell which transaction
-            // results from the write.
+            // Count this write now: once the client has disconnected, a learner can no longer match the write to its
+            // transaction.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -339,8 +338,8 @@ impl Deciding {
         }
     }
 
-    /// Creates the transaction for a request. Returns the data that the reply needs in addition to the transaction, or
-    /// the error code if there is no transaction.
+    /// Creates the transaction for a request. Returns any extra data needed for the reply, or the error code if no
+    /// transaction was created.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -403,8 +402,8 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether `session` may be a local session, which is allowed to write. This is the case if it is a live
-    /// local session of this server, or if another server created it and has already checked it.
+    /// Returns whether `session` may be a local session that is allowed to write: either a live local session on this
+    /// server, or a session created, and already checked, by another server.
     ///
     /// A global session that has recently ended is not mistaken for a local one, although a learner may still forward
     /// its writes. (Java ZooKeeper carries out such a write.)
@@ -438,15 +437,15 @@ impl Deciding {
                 let timeout_ms = i32::from_be_bytes(*timeout);
                 leading.owners.insert(session, Owner::Learner(learner));
                 if is_live {
-                    // The session exists although the learner asks to create it. Leave the session unchanged, but
-                    // create a transaction, because the learner waits for one with the xid of this request.
+                    // The learner asks to create a session that already exists. Leave the session unchanged, but still
+                    // create a transaction, because the learner is waiting for one with this request's xid.
                     self.record_session(common, session, request.xid, timeout_ms, None, now);
                 } else {
                     self.create_session(common, session, timeout_ms, None, now);
                 }
                 return Ok(());
             }
-            // Any learner may request the end of a session, because the client may have moved to another server.
+            // Any learner may ask to close a session, because the client may have moved to another server.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
             _ if common.refuses_writes => return Err(ErrorCode::NotReadOnly),
@@ -474,8 +473,9 @@ impl Deciding {
         self.propose(history, record, None);
     }
 
-    /// Returns the zxid of the next transaction. The last counter values of an epoch are never used. A standalone
-    /// server moves to the next epoch without an election; a leader is asked to step down well before that point.
+    /// Returns the zxid of the next transaction. The last counter values of an epoch are never used: a standalone
+    /// server moves to the next epoch without an election, and a leader is asked to step down well before reaching
+    /// them.
     fn next_zxid(&self, history: &History) -> Zxid {
         let last = history.last_prepared;
         if last.counter() >= u32::MAX - 1 && self.leading.is_none() {
@@ -534,7 +534,7 @@ impl Create2Elements {
     }
 }
 
-/// Appends the reply to a write. It is made from the write's transaction and its outcome.
+/// Appends the reply to a write, built from the write's transaction and outcome.
 pub(super) fn encode_reply(
     xid: Xid,
     zxid: Zxid,

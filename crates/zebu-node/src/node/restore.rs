@@ -1,7 +1,7 @@
-//! Replaces the tree with that of a snapshot, by means of ordinary transactions.
+//! Restores the tree from a snapshot using ordinary transactions.
 //!
 //! [`zebu_tree::Restoration`] determines the necessary changes, and the node turns them into transactions. These are
-//! logged, replicated and applied like all others, so every server gets the same tree, and watches are triggered.
+//! logged, replicated and applied as usual, so every server ends up with the same tree and watches fire.
 
 use alloc::vec::Vec;
 
@@ -15,7 +15,7 @@ use crate::read::Replica;
 /// A step in the replacement of the tree.
 #[derive(Debug)]
 pub enum RestoreStep {
-    /// Refuse writes of clients from now on. Sessions can still begin and end.
+    /// Refuse client writes from now on. Sessions can still be created and closed.
     Begin,
     /// Change the tree. Each list of changes becomes one transaction, see [`zebu_tree::Pending::prepare_exactly`].
     Change(Vec<Vec<Txn>>),
@@ -24,12 +24,12 @@ pub enum RestoreStep {
 }
 
 impl<C: Connection> Node<C> {
-    /// Carries out a step in the replacement of the tree. Returns the last prepared transaction: once it is applied, the
-    /// step is complete.
+    /// Performs one step of restoring the tree. Returns the last prepared transaction; the step is complete once that
+    /// transaction is applied.
     ///
     /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, its role has ended
-    /// since [`RestoreStep::Begin`], or its disk is nearly full. The replacement must then begin again, on the server
-    /// that leads.
+    /// since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the current
+    /// leader.
     pub fn restore(&mut self, replica: &Replica, step: RestoreStep, now: Now) -> Option<Zxid> {
         let Duty::Deciding(deciding) = &mut self.duty else {
             return None;
@@ -54,8 +54,7 @@ impl<C: Connection> Node<C> {
         Some(history.last_prepared)
     }
 
-    /// Returns whether the tree is being replaced with that of a snapshot. The replacement is abandoned if the server's
-    /// role ends.
+    /// Returns whether the tree is being restored from a snapshot. The restore is abandoned if the server's role ends.
     #[must_use]
     pub const fn is_restoring(&self) -> bool {
         match &self.duty {

@@ -6,11 +6,11 @@ use zebu_proto::{SessionId, Zxid};
 
 use super::commit::InFlight;
 
-/// An index of the transactions in flight by session. It is updated only when it is queried, so it costs nothing while
-/// no client reconnects. Even when thousands of clients reconnect at once, each transaction is examined only once.
+/// An index of in-flight transactions, keyed by session. It is updated only when queried, so it costs nothing unless
+/// clients reconnect. Even when thousands of clients reconnect at once, each transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
-    /// For each session: the last of its transactions up to `until`. The transaction may have been applied since.
+    /// Each session's last transaction up to `until`. The transaction may since have been applied.
     last: BTreeMap<SessionId, Zxid>,
     until: Zxid,
 }

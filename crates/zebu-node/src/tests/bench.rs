@@ -197,7 +197,7 @@ impl Bench {
         Self::started(settings, Self::config(sid), Node::new)
     }
 
-    /// Creates a member of an ensemble that has no role yet.
+    /// Creates an ensemble member with no role yet.
     pub(super) fn member(config: NodeConfig) -> Self {
         Self::started(Settings::default(), config, Node::in_ensemble)
     }

@@ -1,5 +1,5 @@
-//! Tests for clients that reconnect while their writes are in flight. What they read must include these writes:
-//! otherwise a client that looks for its lock node does not find it, and creates a second one.
+//! Tests for clients that reconnect while their writes are in flight. Reads after reconnecting must reflect those
+//! writes. Otherwise a client could miss its own lock node and create a second one.
 
 extern crate std;
 
@@ -81,7 +81,7 @@ fn a_learner_lets_a_returning_client_wait_for_its_earlier_write() {
     }
 }
 
-/// The client of a learner resumes its session after its write has been committed and before the learner has applied it.
+/// A learner's client resumes its session after its write is committed, but before the learner applies the write.
 #[test]
 fn a_learner_lets_a_returning_client_wait_for_a_committed_write() {
     let mut members = Members::new(2, |_| {});
@@ -115,8 +115,8 @@ fn a_client_that_leaves_while_it_catches_up_has_no_request_to_count() {
     assert_eq!(replies(&got), [(1, 0)]);
 }
 
-/// The leader measures a session's timeout from the learner's last report that the client was active. So the next
-/// report must include clients that were active after the last report and have disconnected since.
+/// The leader measures a session's timeout from the last activity reported by the learner. The next report must
+/// therefore include clients that were active after the previous report, even if they have since disconnected.
 #[test]
 fn a_learner_reports_clients_that_were_active_and_have_left() {
     let mut members = Members::new(1, |_| {});
@@ -135,9 +135,9 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
     assert_eq!(learner.node.heard_of(learner.now.mono).count(), 0);
 }
 
-/// After writes have been blocked for a while, many clients resume their sessions, and wait for the writes from their
-/// earlier connections. Each time a transaction is applied, the server must find the clients that wait for it without a
-/// search through all clients.
+/// After writes have been blocked for a while, many clients resume their sessions and wait for writes from their
+/// earlier connections. For each applied transaction, the server must find the waiting clients without scanning all
+/// clients.
 #[test]
 fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
     const CLIENTS: usize = 6000;
@@ -160,7 +160,7 @@ fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
         assert!(bench.outputs.behind.is_empty());
         began.elapsed()
     };
-    // Use the shortest of several measurements, because other processes have disturbed it least.
+    // Use the shortest of several measurements, since it is the least affected by other processes.
     let shortest = |are_returning| (0..3).map(|_| time_to_apply(are_returning)).min().unwrap();
     let (usual, returning) = (shortest(false), shortest(true));
     assert!(returning < usual * SLOWER_MAX, "{returning:?}, usually {usual:?}");

@@ -31,8 +31,8 @@ fn create_and_create2(xid: i32) -> Frame {
     frame(xid, OpCode::Multi, |out| MultiRequest { ops }.encode(out))
 }
 
-/// Returns the results in the reply to a multi that consists of a create and a create2. Each consists of the opcode,
-/// the path, and the metadata if present.
+/// Returns the results from the reply to a multi with a create and a create2. Each result is the opcode, the path and
+/// the metadata, if any.
 fn results(got: &[Got]) -> Vec<(i32, String, Option<Stat>)> {
     let [Got::Reply { err: 0, body, .. }] = got else {
         panic!("{got:?}")
@@ -61,7 +61,7 @@ fn check_results(got: &[Got]) {
     assert_eq!((stat.data_length, stat.mzxid), (4, stat.czxid));
 }
 
-/// Returns the kind of each create in the only multi of a batch.
+/// Returns the kind of each create in the batch's single multi.
 fn logged_kinds(batch: &LogBatch) -> Vec<CreateTxnKind> {
     let kinds = |(_, txn): (_, &[u8])| match TxnRecord::decode(txn).unwrap().txn {
         Txn::Multi(elements) => elements

@@ -160,8 +160,8 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
     }
 }
 
-/// A Java leader reports the first zxid of its epoch to clients. It may be replaced before that epoch has any
-/// transaction, so no later leader has seen this zxid.
+/// A Java leader reports the first zxid of its epoch to clients. If the leader is replaced before the epoch has any
+/// transactions, no later leader knows this zxid.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -270,7 +270,7 @@ fn a_late_write_from_the_previous_server_of_a_session_is_refused() {
     assert_eq!(replies(&members.learners[1].got(&new)), [(1, 0)]);
 }
 
-/// Only the leader removes containers, so learners must not wake up for this. Regression test: once the first removal
+/// Only the leader removes containers, so learners must not wake up to do so. Regression test: once the first removal
 /// was due, each learner kept a CPU core busy.
 #[test]
 fn a_learner_wakes_up_only_for_ticks() {
@@ -349,9 +349,8 @@ fn a_learner_receives_a_result_for_every_forwarded_request() {
     assert_eq!(told, expected.collect::<Vec<_>>());
 }
 
-/// A client's request can contain the opcode of a session creation. A Java follower forwards this request, and waits
-/// for a transaction with the number of the request. Without this transaction, the follower never answers any of its
-/// clients again.
+/// A client can send a request with the createSession opcode. A Java follower forwards the request and waits for a
+/// transaction with the same xid. If none arrives, the follower never answers any of its clients again.
 #[test]
 fn session_that_is_created_again_keeps_the_number_of_the_request() {
     let mut members = Members::new(1, |_| {});
@@ -380,8 +379,7 @@ fn session_that_is_created_again_keeps_the_number_of_the_request() {
     assert_eq!(records[0].txn, Txn::CreateSession { timeout_ms: 0 });
 }
 
-/// Some clients restart their request numbering on each connection, so two requests on different connections can have
-/// the same number.
+/// Some clients restart their xids on each connection, so requests on different connections can have the same xid.
 #[test]
 fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     let mut members = Members::new(2, |_| {});
@@ -418,8 +416,8 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     assert_eq!(replies(&members.learners[1].got(&new)), [(1, node_exists)]);
 }
 
-/// The leader sends several messages together: a commit, the answer to a sync, and the commit of the same client's next
-/// write. They also arrive together.
+/// The leader sends three messages at once, and they arrive together: a commit, the answer to a sync, and the commit of
+/// the same client's next write.
 #[test]
 fn a_sync_is_answered_before_later_requests_of_its_client() {
     let mut members = Members::new(1, |_| {});
@@ -461,7 +459,7 @@ fn a_sync_is_answered_before_later_requests_of_its_client() {
 }
 
 /// Found by the simulator: a late request from the client's first connection was forwarded after the client had
-/// reconnected. The learner mistook its transaction for the result of a request with the same number on the second
+/// reconnected. The learner mistook its transaction for the result of a request with the same xid on the second
 /// connection.
 #[test]
 fn revalidating_a_session_closes_its_previous_connection() {
@@ -480,9 +478,9 @@ fn revalidating_a_session_closes_its_previous_connection() {
     assert!(members.leader.replica.tree().node("/new").is_some());
 }
 
-/// The client connects to this server, which asks the leader for the session. Before the leader answers, the client
-/// moves to an observer, which asks for the session, too. The leader answers both in order. Between the two answers,
-/// this server must not serve the client.
+/// The client connects to this server, which asks the leader to revalidate the session. Before the leader answers, the
+/// client moves to an observer, which does the same. The leader answers both in order. Between the two answers, this
+/// server must not serve the client.
 #[test]
 fn a_waiting_client_is_closed_when_its_session_moves_to_an_observer() {
     let mut members = Members::new(1, |_| {});
@@ -583,9 +581,9 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
     assert!(members.leader.replica.tree().node("/late").is_none());
 }
 
-/// A tree received from a leader may contain some effects of transactions that are not applied yet. So digests are
-/// ignored until the leader declares the tree usable. The learner cannot instead wait for the first digest that
-/// matches: if a transaction is missing, no digest ever matches.
+/// A tree received from a leader may contain some effects of unapplied transactions, so digests are ignored until the
+/// leader declares the tree usable. Waiting for the first matching digest would not work: if a transaction is missing,
+/// no digest ever matches.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

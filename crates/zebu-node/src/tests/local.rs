@@ -11,7 +11,7 @@ use crate::{Connection, Expired, LogBatch, NodeRole, PendingConnect};
 
 const REFUSED: i32 = ErrorCode::EphemeralOnLocalSession.code();
 
-/// Creates a leader and a learner with local sessions, which can become global.
+/// Creates a leader and a learner with local sessions and session upgrading enabled.
 fn members() -> Members {
     Members::new(1, |config| {
         config.local_sessions = true;
@@ -19,7 +19,7 @@ fn members() -> Members {
     })
 }
 
-/// One of the servers created by [`members`]. A client is connected to it.
+/// Which of the servers created by [`members`] a client is connected to.
 #[derive(Clone, Copy, Debug)]
 enum At {
     Leader,

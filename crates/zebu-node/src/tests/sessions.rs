@@ -38,7 +38,7 @@ fn a_session_exists_once_its_transaction_is_durable() {
     assert_eq!(bench.replica.tree().session_timeout(conn.session()), Some(4000));
 }
 
-/// If the clock was set back, two starts of a server can have the same start time.
+/// If the clock is set back, a server can start twice with the same timestamp.
 #[test]
 fn two_starts_in_one_millisecond_issue_different_session_ids() {
     let ids = [7, 8].map(|salt| {
@@ -92,7 +92,7 @@ fn resuming_a_session_closes_its_old_connection() {
     assert_eq!(bench.got(&new), [Got::Connected]);
     assert_eq!(bench.got(&old), [Got::Closed]);
     assert_eq!(new.session(), old.session());
-    // The session continues when its old connection closes.
+    // The session survives when its old connection closes.
     bench.node.disconnected(old.id());
     assert_eq!(replies(&bench.run(&new, &[frame(1, OpCode::Ping, |_| {})])), [(-2, 0)]);
 }
@@ -176,8 +176,8 @@ fn an_expired_session_loses_its_ephemeral_nodes_and_its_connection() {
     check_refused(&mut bench, &resume_request(client.session()));
 }
 
-/// While requests from a connection are in progress, the server may have stopped reading from it. So the server does
-/// not notice that the client is active.
+/// The server may stop reading from a connection while its requests are in progress, and then cannot see that the
+/// client is active.
 #[test]
 fn a_session_waiting_for_a_reply_does_not_expire() {
     let mut bench = Bench::new();
@@ -251,8 +251,8 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// A standalone server may have a `myid` file in its data directory. Nevertheless, like Java ZooKeeper, it always uses
-/// server id 1 in session ids. Some other ids would make the owner field of an ephemeral node look like a time to live.
+/// Like Java ZooKeeper, a standalone server always uses server id 1 in session ids, even if its data directory has a
+/// `myid` file. Some other ids would make an ephemeral node's owner field look like a time to live.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {

@@ -25,7 +25,7 @@ fn setup() -> (Bench, FakeConn, FakeConn) {
     (bench, watcher, writer)
 }
 
-/// Returns the events that the watching client receives because of a request from the writing client.
+/// Returns the events that the watching client receives after a request from the writing client.
 fn events_after(
     bench: &mut Bench,
     watcher: &FakeConn,

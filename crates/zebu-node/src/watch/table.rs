@@ -1,8 +1,8 @@
-//! A hash table for millions of records, in which every operation takes only a short time.
+//! A hash table for millions of records, with no long pauses in any operation.
 //!
-//! Records are stored in pages and identified by numbers. When the table grows, records stay where they are; when a
-//! page becomes empty, its memory can be freed ([`Table::swap_unused`]). There are about as many hash chains as records,
-//! and chains are split or joined one at a time (linear hashing, Litwin 1980).
+//! Records are stored in pages and identified by index. Growing the table never moves a record, and the memory of an
+//! empty page can be freed ([`Table::swap_unused`]). There are about as many hash chains as records, and chains are
+//! split or joined one at a time (linear hashing, Litwin 1980).
 
 use alloc::vec::Vec;
 
@@ -12,8 +12,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Number of records in a page.
 const PAGE: usize = 1024;
 
-/// Maximum number of chains that are joined for each removed record. With more than one, the number of chains falls
-/// faster than the number of records.
+/// Maximum number of chains joined per removed record. A value above one lets the chain count shrink faster than the
+/// record count.
 const CHAINS_PER_REMOVAL: usize = 2;
 
 /// A record whose hash never changes.
@@ -23,9 +23,9 @@ pub(super) trait Hashed {
 
 pub(super) struct Table<T> {
     pages: Vec<Page<T>>,
-    /// First page of the list of pages that have both allocated memory and free entries.
+    /// Head of the list of allocated pages that have free entries.
     roomy: u32,
-    /// First page of the list of pages without allocated memory.
+    /// Head of the list of unallocated pages.
     vacant: u32,
     /// The first record of each chain. Stored in several vectors, so that no entry has to be copied when the table
     /// grows.
@@ -35,8 +35,8 @@ pub(super) struct Table<T> {
     unused: Unused<T>,
 }
 
-/// Memory that a table no longer needs. Freeing it can take tens of milliseconds, if the allocator returns memory to the
-/// operating system at this moment.
+/// Memory that a table no longer needs. Freeing it can take tens of milliseconds if the allocator decides to return
+/// memory to the operating system.
 pub(super) struct Unused<T> {
     pages: Vec<Vec<Entry<T>>>,
     chains: Vec<Vec<u32>>,
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the memory. Then reserves enough capacity to take over the memory of `removals` removed records without an
-    /// allocation.
+    /// Frees the memory, then reserves enough capacity to hold the memory released by `removals` removals without
+    /// allocating.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -69,7 +69,7 @@ struct Page<T> {
     /// Head of the list of free entries. Entries that have never been used are not included.
     free: u32,
     used: usize,
-    /// The neighbours of this page in the list `roomy` or `vacant`.
+    /// This page's neighbours in the `roomy` or `vacant` list.
     previous: u32,
     next: u32,
 }
@@ -105,7 +105,7 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Exchanges the memory that this table no longer needs for an empty `unused`.
+    /// Moves the memory that this table no longer needs into `unused`, which must be empty.
     pub(super) const fn swap_unused(&mut self, unused: &mut Unused<T>) {
         core::mem::swap(&mut self.unused, unused);
     }
@@ -128,7 +128,7 @@ impl<T: Hashed> Table<T> {
         page.entries.get_mut(number as usize % PAGE)?.value.as_mut()
     }
 
-    /// Returns the number of the record that has this hash and for which `is_it` returns `true`.
+    /// Returns the index of the record with this hash that satisfies `is_it`.
     pub(super) fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<u32> {
         if self.chain_count == 0 {
             return None;
@@ -185,8 +185,8 @@ impl<T: Hashed> Table<T> {
         value
     }
 
-    /// Visits the records in numerical order, starting at number `from`. Examines at most `count` slots, including
-    /// empty ones. Returns the number at which to continue, or `None` at the end.
+    /// Visits the records in index order, starting at `from`. Examines at most `count` slots, including empty ones.
+    /// Returns the index to resume from, or `None` at the end.
     pub(super) fn scan(&self, from: u32, count: usize, mut found: impl FnMut(u32, &T)) -> Option<u32> {
         let (mut page, mut within) = (from as usize / PAGE, from as usize % PAGE);
         let mut left = count;
@@ -310,8 +310,8 @@ impl<T: Hashed> Table<T> {
         &mut self.chains[place / PAGE][place % PAGE]
     }
 
-    /// Returns the chain for a hash. The chain number consists of the low bits of the hash. If that chain does not
-    /// exist yet, the highest of these bits is dropped.
+    /// Returns the chain for a hash. The low bits of the hash are the chain index. If that chain does not exist yet,
+    /// the highest of those bits is dropped.
     const fn place(&self, hash: u32) -> usize {
         let mask = self.chain_count.next_power_of_two() - 1;
         let place = hash as usize & mask;

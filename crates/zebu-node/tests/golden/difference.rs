@@ -1,5 +1,5 @@
-//! Intentional differences between the bytes that this node and a Java server send. `interop/differences.toml` lists
-//! the differences between whole servers.
+//! Intentional differences between the bytes sent by this node and by a Java server. `interop/differences.toml` lists
+//! the differences between complete servers.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use super::fixture::{Frame, Logged, Release, Run};
 
 /// Steps whose replies differ from those of Java ZooKeeper 3.9.
 ///
-/// * `set-watches/null-list`: Java decodes the lists one by one. It has already sent the missed events of the first
-///   list when it finds that the second one is null. This node decodes the whole request first.
+/// * `set-watches/null-list`: Java decodes the lists one at a time, so it sends the missed events for the first list
+///   before it finds that the second list is null. This node decodes the whole request first.
 /// * `multi/bad-flags`: Java 3.9 refuses the whole request as malformed. This node reports the invalid element, like
 ///   3.8.
 /// * `error/set-data-null-path`: Java treats a null path in a setData as a bad argument, and creates a transaction for
@@ -24,7 +24,7 @@ const FROM_395: [&str; 3] = ["error/set-data-null-path", "multi/bad-flags", "set
 /// the transaction's zxid.
 ///
 /// * `check-watches/persistent`, `remove-watches/persistent-none`, `remove-watches/persistent`,
-///   `remove-watches/recursive`: 3.8 does not know the types of persistent watches.
+///   `remove-watches/recursive`: 3.8 does not recognize the persistent watch types.
 /// * `multi/create2`: 3.8 answers a create2 in a multi like a create.
 const FROM_380: [&str; 7] = [
     "check-watches/persistent",
@@ -36,7 +36,7 @@ const FROM_380: [&str; 7] = [
     "set-watches/null-list",
 ];
 
-/// Converts the recorded bytes of the Java server to those that this node should produce.
+/// Converts the bytes recorded from the Java server into the bytes expected from this node.
 pub(super) struct Differences<'a> {
     run: &'a Run,
     used: BTreeSet<&'static str>,
@@ -57,7 +57,7 @@ impl<'a> Differences<'a> {
         }
     }
 
-    /// Returns the frame that this node should send where the Java server sent `frame`. `None` if it should send
+    /// Returns the frame that this node should send in place of the Java server's `frame`, or `None` if it should send
     /// nothing.
     pub(super) fn expected(&mut self, frame: &Frame) -> Option<Vec<u8>> {
         if !self.steps().contains(&frame.name) {
@@ -131,7 +131,7 @@ impl<'a> Differences<'a> {
         sent
     }
 
-    /// Returns the record that this node should log where the Java server logged `record`. `None` if it should log
+    /// Returns the record that this node should log in place of the Java server's `record`, or `None` if it should log
     /// nothing.
     pub(super) fn expected_record(&self, record: &Logged) -> Option<Vec<u8>> {
         if record.name == "error/set-data-null-path" {
@@ -142,7 +142,7 @@ impl<'a> Differences<'a> {
             let err = ErrorCode::BadArguments.code();
             expected.txn = Txn::Multi(vec![Txn::Error { err }]);
             expected.header.op = OpCode::Multi;
-            // The transaction does not change the tree, so the digest is that of the previous transaction.
+            // The transaction does not change the tree, so the digest is the same as after the previous transaction.
             let before = self
                 .run
                 .log
@@ -213,9 +213,9 @@ fn with_create2(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Converts the log record of a failed multi to the format of this node. Java servers log the elements before the
-/// failed one unchanged, but treat them as errors without a code when they apply the transaction. This node logs these
-/// errors instead of the elements.
+/// Converts the log record of a failed multi to this node's format. Java servers log the elements before the failed one
+/// unchanged, and treat them as errors without a code when applying the transaction. This node logs them as errors in
+/// the first place.
 fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::Multi(elements) = &mut record.txn else {
@@ -228,8 +228,8 @@ fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Sorts the names in a reply if their order has no meaning. Java servers list children, ephemeral nodes and identities
-/// in the order of a hash table.
+/// Sorts the names in a reply if their order is not significant. Java servers list children, ephemeral nodes and
+/// identities in hash table order.
 fn in_order(frame: &Frame, payload: &[u8]) -> Vec<u8> {
     let strings_per_name = match frame.name.split('/').next().unwrap() {
         "get-children" | "get-children2" | "get-ephemerals" => 1,
@@ -249,7 +249,7 @@ fn in_order(frame: &Frame, payload: &[u8]) -> Vec<u8> {
     sorted
 }
 
-/// Sorts the paths in the log record of a closed session. Java servers write them in the order of a hash table.
+/// Sorts the paths in a closeSession log record. Java servers write them in hash table order.
 pub(super) fn record_in_order(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::CloseSession { paths: Some(paths) } = &mut record.txn else {

@@ -1,10 +1,10 @@
 //! Replays the requests that Java clients sent to a Java server, in the same order. This node must send the same
 //! replies and write the same log, byte for byte.
 //!
-//! The recording is in `crates/zebu-proto/testdata` and described in the README there. The recorded bytes can be
-//! compared directly, because the replay uses the same session ids, passwords and times: session ids are derived from
-//! the server's start time, passwords from the session ids, and transaction times come from the recorded log.
-//! [`difference`] lists the remaining differences.
+//! The recording is in `crates/zebu-proto/testdata` and described in the README there. Bytes can be compared directly
+//! because the replay uses the same session ids, passwords and timestamps: session ids are derived from the server's
+//! start time, passwords from the session ids, and transaction timestamps come from the recorded log. [`difference`]
+//! lists the remaining differences.
 
 mod difference;
 mod fixture;

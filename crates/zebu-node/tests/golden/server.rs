@@ -26,7 +26,7 @@ pub(super) enum Reads {
     ByReplica,
 }
 
-/// A connection, and the frames sent on it that have not been checked yet.
+/// A connection, with the outgoing frames that have not been checked yet.
 #[derive(Clone)]
 struct Conn {
     id: ConnId,
@@ -78,7 +78,7 @@ impl Conn {
     }
 }
 
-/// Stores all output in the connection on which it is sent.
+/// Captures all output, storing it with the destination connection.
 struct Wire;
 
 impl Outputs<Conn> for Wire {
@@ -189,7 +189,7 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Handles a frame from a client, and does all the work that results from it.
+    /// Handles a frame from a client and runs all resulting work to completion.
     pub(super) fn request(&mut self, connection: u64, payload: &[u8]) {
         if let Some(conn) = self.conns.get(&connection).cloned() {
             assert!(!conn.is_closed.get());

@@ -19,8 +19,8 @@ pub struct ConnectRequest<'a> {
     pub session: SessionId,
     /// Password of the session to resume, of any length.
     pub password: &'a [u8],
-    /// Whether the client accepts a read-only server. `None` if the request does not contain this byte: go-zookeeper
-    /// and clients from the time of release 3.3 do not send it. The response must then omit its read-only byte too.
+    /// Whether the client accepts a read-only server. `None` if the request lacks this byte, as with go-zookeeper and
+    /// clients dating from release 3.3. The response must then omit its read-only byte too.
     pub read_only: Option<bool>,
 }
 
@@ -28,7 +28,7 @@ impl<'a> ConnectRequest<'a> {
     /// Reads the frame's payload. Bytes after the record are ignored.
     ///
     /// # Errors
-    /// If the payload ends before the end of the password.
+    /// If the payload ends before the password is complete.
     pub fn decode(payload: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         Ok(Self {

@@ -1,8 +1,8 @@
 //! Reads, one by one, the paths in a `SetWatches` or `SetWatches2` request. A client sends this request after it has
 //! reconnected, to register its watches again.
 //!
-//! Such a request may contain hundreds of thousands of paths. A server handles them in portions, and must not decode the
-//! whole request again for each portion.
+//! Such a request may contain hundreds of thousands of paths. The server handles them in batches, and must avoid
+//! decoding the whole request again for each batch.
 
 use alloc::borrow::Cow;
 
@@ -24,7 +24,7 @@ pub enum LostWatch {
     PersistentRecursive,
 }
 
-/// The lists of a `SetWatches2` record, in the order of the record. A `SetWatches` record has only the first three.
+/// The lists in a `SetWatches2` record, in wire order. A `SetWatches` record has only the first three.
 const LISTS: [(LostWatch, &str); 5] = [
     (LostWatch::Data, "dataWatches"),
     (LostWatch::Exist, "existWatches"),
@@ -55,7 +55,7 @@ pub struct LostWatches<'a> {
 }
 
 impl<'a> LostWatches<'a> {
-    /// Continues at `position`, which must come from the same request.
+    /// Resumes reading at `position`, which must come from the same request.
     ///
     /// # Errors
     /// If the record ends before its first list.

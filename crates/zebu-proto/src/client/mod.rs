@@ -1,4 +1,4 @@
-//! The client protocol. This table shows the payload of each frame, without the length that precedes it.
+//! The client protocol. The table shows the payload of each frame, without its length prefix.
 //!
 //! | frame | payload |
 //! |---|---|

@@ -92,7 +92,7 @@ impl MultiOp<'_> {
         }
     }
 
-    /// Appends the element's record, which has the same form as outside a multi.
+    /// Appends the element's record, which is encoded the same way as outside a multi.
     pub fn encode_body(&self, out: &mut impl Write) {
         match self {
             Self::Create(create) => create.encode(out),

@@ -8,7 +8,7 @@ use crate::{ErrorCode, Xid, Zxid};
 /// Source: `org.apache.zookeeper.proto.ReplyHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyHeader {
-    /// The request's number, or one of the special values of [`Xid`].
+    /// The xid of the request, or one of the special values of [`Xid`].
     pub xid: Xid,
     /// Zxid of the last transaction that the server had applied when it built the reply.
     pub zxid: Zxid,

@@ -1,4 +1,4 @@
-//! Client requests: the frames in which they arrive on a socket, and their records.
+//! Client requests: their framing and their records.
 
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ use crate::{OpCode, RequestedAcl, Xid, Zxid};
 pub struct RequestHeader {
     /// The request number that the client chose.
     pub xid: Xid,
-    /// Number of the operation. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
+    /// The opcode. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
     pub op: i32,
 }
 
@@ -41,12 +41,12 @@ impl RequestHeader {
     }
 }
 
-/// A complete client request, borrowed from the buffer into which it was read.
+/// A complete client request, borrowed from the read buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestFrame<'a> {
     /// The request number that the client chose.
     pub xid: Xid,
-    /// Number of the operation. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
+    /// The opcode. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
     pub op: i32,
     /// The record of the request.
     pub body: &'a [u8],
@@ -105,7 +105,7 @@ impl<'a> RequestFrame<'a> {
     }
 }
 
-/// The record of the operations create, create2, createContainer and createTTL.
+/// The request record for create, create2, createContainer and createTTL.
 ///
 /// Source: `org.apache.zookeeper.proto.CreateRequest`, `CreateTTLRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -279,7 +279,7 @@ pub enum Request<'a> {
     GetAllChildrenNumber {
         path: Cow<'a, str>,
     },
-    /// The path has no effect, except that the reply repeats it.
+    /// The path is only echoed in the reply and has no other effect.
     Sync {
         path: Option<Cow<'a, str>>,
     },

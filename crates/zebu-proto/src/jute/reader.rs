@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use thiserror::Error;
 
-/// The bytes are not a valid record. The program that sent or wrote them is at fault.
+/// The bytes are not a valid record. The fault lies with the program that produced them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{kind} in {field}, at byte {offset} of the record")]
 pub struct DecodeError {
@@ -30,7 +30,7 @@ pub enum DecodeErrorKind {
     /// A required value is null.
     #[error("unexpected null")]
     Null,
-    /// The number of an operation, type or mode is unknown.
+    /// An opcode, type or mode has an unknown value.
     #[error("unknown type {0}")]
     Unknown(i32),
     /// The record's definition does not allow this combination of values.
@@ -38,8 +38,8 @@ pub enum DecodeErrorKind {
     Inconsistent,
 }
 
-/// A cursor over the bytes of one or more records. It never reads past the end. Before it allocates memory for a
-/// length, it checks that the bytes are present.
+/// A cursor over the bytes of one or more records. It never reads past the end, and it allocates memory for a field
+/// only after checking that the field's bytes are present.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
@@ -53,7 +53,7 @@ impl<'a> Reader<'a> {
         Self { bytes, offset: 0 }
     }
 
-    /// Creates a reader that continues at `offset`, or at the end if there are fewer bytes.
+    /// Creates a reader positioned at `offset`, or at the end if `offset` is out of range.
     #[must_use]
     pub fn at(bytes: &'a [u8], offset: usize) -> Self {
         let offset = offset.min(bytes.len());
@@ -178,7 +178,7 @@ impl<'a> Reader<'a> {
     /// Reads a string that must not be null.
     ///
     /// # Errors
-    /// Same as [`Reader::buffer`], and [`DecodeErrorKind::Null`].
+    /// The same errors as [`Reader::buffer`], plus [`DecodeErrorKind::Null`].
     pub fn required_string(&mut self, field: &'static str) -> Result<Cow<'a, str>, DecodeError> {
         let start = self.clone();
         self.string(field)?
@@ -207,7 +207,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Like [`String::from_utf8_lossy`], which takes several times as long for valid text.
+/// Like [`String::from_utf8_lossy`], but several times faster on valid text.
 fn text(bytes: &[u8]) -> Cow<'_, str> {
     core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }

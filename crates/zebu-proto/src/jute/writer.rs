@@ -15,8 +15,8 @@ pub trait Write {
         self.put(value.as_bytes());
     }
 
-    /// Like [`Write::put_shared`], but for a value that is not part of the tree. Implementations that keep track of
-    /// their memory use must include the bytes of this value.
+    /// Like [`Write::put_shared`], but for a value that is not part of the tree. Implementations that track their
+    /// memory use must count this value's bytes.
     fn put_counted(&mut self, value: &Value) {
         self.put_shared(value);
     }

@@ -1,4 +1,4 @@
-//! Pairs of host and port, in the text format that servers exchange.
+//! Host and port pairs, in the text format that servers exchange.
 
 use alloc::borrow::ToOwned;
 use alloc::string::{String, ToString};
@@ -33,7 +33,7 @@ impl HostPort {
         Some(Self::new(host, port(rest)?))
     }
 
-    /// Whether the host is the wildcard address `0.0.0.0` or `::`, to which no connection can be made.
+    /// Whether the host is a wildcard address (`0.0.0.0` or `::`), which cannot be connected to.
     #[must_use]
     pub fn is_wildcard(&self) -> bool {
         self.host
@@ -49,8 +49,8 @@ impl HostPort {
         is_name || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
 
-    /// Returns whether both pairs denote the same endpoint, without a DNS lookup. `localhost` equals both loopback
-    /// addresses.
+    /// Returns whether both pairs denote the same endpoint, without a DNS lookup. `localhost` matches both `127.0.0.1`
+    /// and `::1`.
     #[must_use]
     pub fn is_same_place(&self, other: &Self) -> bool {
         let is_named = |name: &Self, address: &Self| {
@@ -66,8 +66,8 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// Returns the canonical form of a host: addresses as the standard library formats them, and IPv4-mapped IPv6 addresses
-/// as IPv4 addresses.
+/// Returns the canonical form of a host. IP addresses use the standard library's formatting, and IPv4-mapped IPv6
+/// addresses become plain IPv4.
 pub(super) fn canonical_host(host: &str) -> String {
     match split_scope(host) {
         Some((address, scope)) => match (address.to_ipv4_mapped(), scope) {

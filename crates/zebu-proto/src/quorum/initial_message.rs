@@ -23,8 +23,8 @@ pub const INITIAL_ADDRESS_BYTES_MAX: usize = 2048;
 /// | length | int, 1 to [`INITIAL_ADDRESS_BYTES_MAX`] |
 /// | addresses | `host:port`, separated by vertical bars |
 ///
-/// The receiver does not reply. Java ZooKeeper reads the addresses with a single call and fails if it returns only some
-/// of the bytes, so the message must be sent in one write.
+/// The receiver does not reply. The message must be sent in a single write, because Java ZooKeeper reads the addresses
+/// with one call and fails on a short read.
 ///
 /// Source: `QuorumCnxManager.startConnection`, `InitialMessage.parse`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct InitialMessage {
     pub version: ConnectionVersion,
     /// The sender.
     pub sid: Sid,
-    /// The sender's election addresses. They may include wildcard addresses, to which no connection can be made.
+    /// The sender's election addresses. These may include wildcard addresses, which cannot be connected to.
     pub addresses: Vec<HostPort>,
 }
 
@@ -56,7 +56,7 @@ impl ConnectionVersion {
     pub const V2_NUMBER: i64 = -65_535;
 }
 
-/// The reason why bytes are not a valid initial message. The connection must be closed.
+/// The reason why an initial message is invalid. The connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InitialMessageError {

@@ -39,7 +39,7 @@ pub enum LeaderMessage<B> {
     NewLeader {
         /// The epoch.
         epoch: Epoch,
-        /// The last configuration that the leader has seen, in text form; `None` from a leader before 3.5, which sends
+        /// The last configuration that the leader has seen, in text form. `None` for leaders older than 3.5, which send
         /// null or a single byte.
         config: Option<B>,
     },

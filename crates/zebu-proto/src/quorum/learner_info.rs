@@ -4,7 +4,7 @@ use super::{ConfigVersion, PROTOCOL_VERSION};
 use crate::Sid;
 use crate::jute::{DecodeError, Reader, Write};
 
-/// The data of FOLLOWERINFO and OBSERVERINFO: 20 bytes, or 12 from a server before 3.5.
+/// The data of FOLLOWERINFO and OBSERVERINFO: 20 bytes, or 12 from servers older than 3.5.
 ///
 /// Source: `org.apache.zookeeper.server.quorum.LearnerInfo`, `LearnerHandler.run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,8 +13,8 @@ pub struct LearnerInfo {
     pub sid: Sid,
     /// The protocol version that the learner uses. Versions below [`PROTOCOL_VERSION`] are not supported.
     pub protocol_version: i32,
-    /// The version of the learner's committed configuration; `None` from a server before 3.5. A leader whose own
-    /// configuration has a lower version must refuse the learner.
+    /// The version of the learner's committed configuration; `None` for servers older than 3.5. The leader must refuse
+    /// a learner whose version is higher than its own.
     pub config_version: Option<ConfigVersion>,
 }
 

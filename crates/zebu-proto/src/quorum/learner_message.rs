@@ -47,8 +47,8 @@ pub enum LearnerMessage<B> {
     AckEpoch {
         /// The last zxid in the learner's log.
         last_zxid: Zxid,
-        /// The epoch of the learner's history. `None` (−1) if the learner had already accepted the leader's new epoch;
-        /// the reply then does not count as another acknowledgement of that epoch.
+        /// The epoch of the learner's history. `None` (−1) if the learner had already accepted the leader's new epoch,
+        /// in which case this reply does not count as a new acknowledgement.
         current_epoch: Option<Epoch>,
     },
     /// ACK: all transactions up to this one are durable on the learner. An ACK with the zxid that starts an epoch
@@ -75,9 +75,9 @@ pub enum LearnerMessage<B> {
     Request {
         /// The client's session.
         session: SessionId,
-        /// The client's request number; 0 for createSession.
+        /// The xid of the client's request; 0 for createSession.
         cxid: Xid,
-        /// Number of the operation. Not validated: [`crate::OpCode::from_i32`] returns `None` if it is unknown.
+        /// The opcode. Not validated: [`crate::OpCode::from_i32`] returns `None` if it is unknown.
         op: i32,
         /// The request's record as the client sent it.
         body: B,
@@ -239,8 +239,8 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
     }
 }
 
-/// Returns the epoch in a packet's zxid. Refuses epochs with the highest bit set, because Java ZooKeeper treats them as
-/// lower than all other epochs, and zebu as higher.
+/// Returns the epoch in a packet's zxid. Refuses epochs with the top bit set, because Java ZooKeeper would order them
+/// before all other epochs and zebu would order them after.
 pub(super) fn epoch_of(packet: &QuorumPacket<'_>, field: &'static str) -> Result<Epoch, DecodeError> {
     if packet.zxid.0 < 0 {
         return Err(DecodeError {

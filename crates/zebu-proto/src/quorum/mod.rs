@@ -7,8 +7,8 @@
 //! | election | an [`InitialMessage`], then frames ([`election_frame`]), each with a [`Notification`] | [`Notification`] |
 //! | quorum | consecutive [`QuorumPacket`]s; after SNAP, a snapshot without a length, see [`SnapshotStream`] | [`LearnerMessage`], [`LeaderMessage`] |
 //!
-//! A [`QuorumConfig`] lists the servers and defines the quorums. Both protocols and the configuration files contain it
-//! as text.
+//! A [`QuorumConfig`] lists the servers and defines the quorums. It appears as text in both protocols and in the
+//! configuration files.
 //!
 //! The decoders read from a stream: they take the bytes received so far and return `Ok(None)` if a message is
 //! incomplete. Lengths are checked as soon as they arrive, and never determine the size of an allocation. Transactions

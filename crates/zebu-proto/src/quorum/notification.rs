@@ -98,7 +98,7 @@ impl fmt::Display for PeerEpoch {
 /// | 40 | configuration | int length, then its text, see [`super::QuorumConfig`]; from version 2 on |
 /// | after the text | change | a second configuration in the same format, not known to be committed; absent if there is none |
 ///
-/// Only zebu sends the second configuration. Java ZooKeeper ignores bytes after the first one.
+/// Only zebu sends the second configuration. Java ZooKeeper ignores everything after the first configuration.
 ///
 /// A non-voting server sends `i64::MIN` as the [`Sid`], [`Zxid`] and epoch of the proposed leader.
 ///
@@ -107,7 +107,7 @@ impl fmt::Display for PeerEpoch {
 pub struct Notification<'a> {
     /// The state of the sender.
     pub state: PeerState,
-    /// The server for which the sender votes, or which it follows.
+    /// The server that the sender votes for or follows.
     pub leader: Sid,
     /// The last zxid of the proposed leader.
     pub zxid: Zxid,

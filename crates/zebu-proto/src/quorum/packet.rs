@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Id, Zxid};
 
-/// Maximum total length of the identities in a packet, in bytes. Java ZooKeeper has no such limit. A client can add
-/// identities with any number of requests, so the limit is many times what a single request can add.
+/// Maximum total length of the identities in a packet, in bytes. Java ZooKeeper has no such limit. Clients can
+/// accumulate identities over many requests, so the limit is far above what a single request can add.
 pub const AUTHINFO_BYTES_MAX: usize = 16 << 20;
 
 /// Length of the type and zxid fields, in bytes.
@@ -111,7 +111,7 @@ impl PacketType {
 /// Source: `org.apache.zookeeper.server.quorum.QuorumPacket`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumPacket<'a> {
-    /// Number of the packet type. Not validated: [`PacketType::from_i32`] returns `None` if it is unknown.
+    /// The packet type code. Not validated: [`PacketType::from_i32`] returns `None` if it is unknown.
     pub kind: i32,
     /// The zxid of a transaction or of the start of an epoch, depending on the type. Some types do not use this field.
     pub zxid: Zxid,

@@ -28,7 +28,7 @@ pub enum SnapshotPart<'a> {
     },
     /// A node. Parents precede their children.
     Node(NodeRecord<'a>),
-    /// The signature at the end of the snapshot. The next bytes are packets again.
+    /// The signature at the end of the snapshot. Normal packets resume after it.
     End,
 }
 

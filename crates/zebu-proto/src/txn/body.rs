@@ -324,12 +324,12 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
     Ok(elements)
 }
 
-/// Reads the optional list of paths. An optional digest follows, so 12 remaining bytes can be either a digest or a list
-/// with one path of four bytes. The first integer decides: 2 is the version of a digest, and 1 is the length of a list.
-/// A list of two paths takes at least 14 bytes.
+/// Reads the optional list of paths. An optional digest follows, so 12 remaining bytes could be either a digest or a
+/// list with one four-byte path. The first integer distinguishes them: 2 is a digest version, and 1 is a list length. A
+/// list of two paths takes at least 14 bytes.
 ///
-/// Empty paths would make this ambiguous. No ephemeral node can have an empty path, so lists that contain one are
-/// refused.
+/// Empty paths would make the two cases ambiguous. No ephemeral node can have an empty path, so a list containing one
+/// is refused.
 fn decode_closed_paths(reader: &mut Reader<'_>) -> Result<Option<Vec<String>>, DecodeError> {
     let rest = reader.rest();
     let digest_only = rest.len() == TxnDigest::BYTES && rest.first_chunk() == Some(&TxnDigest::VERSION.to_be_bytes());

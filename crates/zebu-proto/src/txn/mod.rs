@@ -1,6 +1,6 @@
 //! Transactions, the units that are logged, replicated and applied.
 //!
-//! The same bytes are the body of a log record, of a proposal between servers, and of a message to observers:
+//! Log records, proposals between servers and messages to observers all use the same encoding:
 //!
 //! | part | bytes |
 //! |---|---|

@@ -230,8 +230,9 @@ fn every_configuration_survives_a_round_trip() {
             assert_eq!(QuorumConfig::parse(text).unwrap().to_string(), text);
             texts.insert(text.to_owned());
         }
-        // There are five configurations. Three are from the ensemble without groups: before its first leader, after it,
-        // and after the reconfiguration. Two are from the ensemble with groups: before and after its first leader.
+        // There are five configurations. Three are from the ensemble without groups: before the first election, after
+        // that election, and after the reconfiguration. Two are from the ensemble with groups: before and after the
+        // first election.
         assert_eq!(texts.len(), 5);
         let config = |start| {
             let text = texts.iter().find(|text| text.ends_with(start)).unwrap();

@@ -38,7 +38,7 @@ pub(crate) struct Named {
 pub(crate) enum Setup {
     /// A standalone server that receives every kind of request.
     Standalone,
-    /// The leader of an ensemble of three servers, and the same server after it was restarted alone.
+    /// The leader of a three-server ensemble, and the same server after restarting without the other two.
     Ensemble,
     /// A standalone server that requires SASL and has TTL nodes disabled.
     Secured,
@@ -115,13 +115,13 @@ pub(crate) fn each_release_between(check: impl Fn(&[Between])) {
     }
 }
 
-/// A configuration, and the result that Java ZooKeeper's classes returned for it.
+/// A configuration, and the result of passing it to Java ZooKeeper's own classes.
 pub(crate) struct Config {
     pub(crate) name: &'static str,
     pub(crate) text: String,
     /// The configuration as the server writes it after reading `text`, or `None` if the server refuses it.
     pub(crate) written: Option<String>,
-    /// All sets of voters that are a quorum, as bit masks. Recorded only for configurations with up to six voters.
+    /// All sets of voters that form a quorum, as bit masks. Recorded only for configurations with up to six voters.
     pub(crate) quorums: Vec<u32>,
 }
 
@@ -238,8 +238,8 @@ fn unhex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Formats bytes in hexadecimal, as in the fixture files. If a test fails, the bytes that it prints can therefore be
-/// found there with a text search.
+/// Formats bytes in hexadecimal, as in the fixture files, so that the output of a failed test can be searched for in
+/// those files.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").unwrap();

@@ -1,4 +1,4 @@
-//! Compares the codecs with bytes that Java programs sent and wrote. `testdata/README.md` describes the recordings.
+//! Checks the codecs against bytes produced by Java programs. `testdata/README.md` describes the recordings.
 
 mod between;
 mod config;

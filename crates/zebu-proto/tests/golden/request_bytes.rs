@@ -1,5 +1,5 @@
-//! Encodes requests. Servers never encode most of them, but the tests do: if encoding a decoded request returns the
-//! original bytes, decoding has lost nothing.
+//! Encodes requests. Servers never encode most request types, but the tests do: if a decoded request encodes back to
+//! the original bytes, decoding lost nothing.
 
 use std::borrow::Cow;
 

@@ -176,8 +176,7 @@ fn nodes_of_every_kind() {
     });
 }
 
-/// After the nodes, the snapshot contains the digest of the last transaction that has one. In release 3.9, the last
-/// zxid follows.
+/// The nodes are followed by the most recent transaction digest and, in release 3.9, by the last zxid.
 #[test]
 fn digest_and_last_zxid_follow_the_nodes() {
     each_release(Setup::Standalone, |run| {

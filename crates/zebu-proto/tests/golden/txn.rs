@@ -9,8 +9,8 @@ use super::fixture::{Run, Setup, each_release, hex};
 /// The identity of a user with the credentials `bob:pw`.
 const BOB: &str = "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=";
 
-/// Decodes the first log record of a step, compares it with the expected transaction, and encodes it again. `session`
-/// is the index of the transaction's session, in the order of creation.
+/// Decodes the first log record of a step, compares it with the expected transaction, and re-encodes it. `session` is
+/// the index of the transaction's session, in creation order.
 #[track_caller]
 fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
     let bytes = &run.log.iter().find(|record| record.name == name).unwrap().bytes;
@@ -196,8 +196,8 @@ fn multis() {
             },
         ];
         check(run, "multi/success", 0, 47, 0x1b, Txn::Multi(elements));
-        // Elements before the failed one are logged like successful ones. Only the error codes that follow them show
-        // that no element was applied.
+        // Elements before the failed one are logged as if they had succeeded. Only the error codes after them show that
+        // nothing was applied.
         let mut elements = vec![create(plain, "/app/f", b"f", 17)];
         let errors = [ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency];
         elements.extend(errors.map(|code| Txn::Error { err: code.code() }));
@@ -240,12 +240,12 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         );
         let err = ErrorCode::NewConfigNoQuorum.code();
         check(run, "reconfig/no-quorum", 0, 5, 0x1_0000_0006, Txn::Error { err });
-        // The record contains the id of the expired session. The request number is 0, because no client sent a request.
+        // The record contains the id of the expired session. The xid is 0, because no client sent a request.
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
-        // The transaction belongs to no session, so its session id is 0. `check` adds its argument to the id of the
-        // first session, so pass the negative of that id.
+        // The transaction belongs to no session, so its session id is 0. `check` adds its `session` argument to the
+        // first session's id, so pass that id negated.
         let no_session = -run.session(0).0;
         check(run, "server/container", no_session, 0, 0x1_0000_000f, txn);
     });

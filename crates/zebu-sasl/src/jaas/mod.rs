@@ -21,11 +21,11 @@ use zebu_proto::Secret;
 use self::tokens::{Token, Tokens};
 use crate::LoginError;
 
-/// Login module for users and passwords in the file itself.
+/// Login module for users and passwords listed in the JAAS file itself.
 const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
 /// Login module for a principal with a keytab or a ticket cache.
 const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
-/// Maximum size of a JAAS file. Typically, it is a few kilobytes long.
+/// Maximum size of a JAAS file. A typical file is a few kilobytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// A parsed JAAS file.
@@ -114,7 +114,7 @@ enum Problem {
 /// Result of parsing. An error contains the line number and the problem.
 type Found<T> = Result<T, (usize, Problem)>;
 
-/// Function that returns the value of a Java property (`-D`), which replaces `${property}` in options.
+/// Looks up a Java property (`-D`), to expand `${property}` in options.
 pub type Properties<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl JaasFile {
@@ -154,8 +154,8 @@ impl JaasFile {
         let mut tokens = Tokens::new(&text);
         let sections =
             sections(path, &mut tokens, properties).map_err(|(line, problem)| match tokens.open_quote() {
-                // After an unclosed quotation mark, the parser reads the following text as part of the value, so it
-                // detects the error only on a later line. Report the line of the quotation mark instead.
+                // After an unclosed quotation mark, the parser treats the following text as part of the value and only
+                // fails on a later line. Report the line of the quotation mark instead.
                 Some(quote) if quote <= line => error(Some(line), Problem::OpenQuote(quote)),
                 _ => error(Some(line), problem),
             })?;
@@ -185,7 +185,7 @@ impl JaasFile {
 }
 
 impl Section {
-    /// Returns the entries in the order of the file.
+    /// Returns the entries in file order.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         std::iter::once(&self.first).chain(&self.more)
     }
@@ -301,7 +301,7 @@ fn entry(path: &Path, tokens: &mut Tokens<'_>, properties: Properties<'_>) -> Fo
         tokens.punctuation('=', "`=` after the name of an option")?;
         let value = tokens.value()?;
         let value = expand(&name, &value, properties).map_err(|problem| (tokens.line(), problem))?;
-        // If an option occurs several times, the last value applies.
+        // If an option is repeated, the last value wins.
         options.retain(|(other, _)| *other != name);
         options.push((name, value.into()));
     }

@@ -19,7 +19,7 @@ pub(super) struct Tokens<'a> {
     rest: Chars<'a>,
     /// The line on which `rest` begins.
     next_line: usize,
-    /// The next token with its line, if [`Tokens::peek`] has already read it.
+    /// The next token and its line number, if [`Tokens::peek`] has already read it.
     peeked: Option<(Token, usize)>,
     /// The line of the last token returned.
     line: usize,
@@ -72,8 +72,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Reads the value of an option. Unlike the JDK, accepts paths without quotation marks: a value without them ends
-    /// at a blank or a semicolon.
+    /// Reads the value of an option. Unlike the JDK, accepts unquoted paths: an unquoted value ends at a blank or a
+    /// semicolon.
     pub(super) fn value(&mut self) -> Found<String> {
         self.skip_blanks();
         if self

@@ -39,8 +39,8 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Creates the service `principal`, whose keys are in the file `keytab`. The file may be replaced at any time. The
-    /// clocks of clients may differ from this server's clock by up to `clock_skew`.
+    /// Creates the service `principal`, whose keys are in the file `keytab`. The file may be replaced at any time.
+    /// Client clocks may differ from the server's clock by up to `clock_skew`.
     ///
     /// # Errors
     /// If the file cannot be read, or contains no usable key for the service.
@@ -173,7 +173,7 @@ impl Acceptor {
     }
 }
 
-/// Converts a number to an unsigned 32-bit number. Some clients encode numbers above 2^31 as negative ones.
+/// Converts a number to `u32`. Some clients encode values above 2^31 as negative numbers.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -183,11 +183,11 @@ const fn low_bits(number: i64) -> u32 {
     number as u32
 }
 
-/// Recently accepted authenticators. If one of them is received again, it is a replay and is refused.
+/// Recently accepted authenticators, kept to detect and refuse replays.
 ///
-/// A client's clock may be ahead by `clock_skew`, so an authenticator can remain valid for twice that time after its
-/// arrival. There are two sets. New authenticators are added to the current set for this period. The set is then kept
-/// for another period, while the next set is filled. Only clients with valid tickets can make the sets grow.
+/// A client's clock may be ahead by `clock_skew`, so an authenticator can remain valid for twice that long after it
+/// arrives. Two sets therefore rotate at that interval: new authenticators go into the current set, which is then kept
+/// for one more interval as the previous set. Only clients with valid tickets can make the sets grow.
 #[derive(Debug, Default)]
 struct Replays {
     since: Option<SystemTime>,
@@ -196,8 +196,8 @@ struct Replays {
 }
 
 impl Replays {
-    /// Remembers an encrypted authenticator, and returns whether it is received for the first time. Identifies
-    /// authenticators by the last 12 bytes of their checksum, because no checksum is shorter.
+    /// Records an encrypted authenticator and returns whether it is new. Authenticators are identified by the last 12
+    /// bytes of their checksum, since every checksum is at least that long.
     fn remember(&mut self, authenticator: &[u8], now: SystemTime, clock_skew: Duration) -> bool {
         let Some(tag) = authenticator.last_chunk() else {
             return false;
@@ -222,8 +222,8 @@ struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number of the server's messages. It starts with the client's number: this is required without mutual
-    /// authentication, and allowed with it.
+    /// Sequence number of the server's messages. It starts at the client's sequence number, which is required without
+    /// mutual authentication and allowed with it.
     sequence: u32,
     /// The server's proof of its identity, if the client requires one.
     reply: Option<Vec<u8>>,
@@ -249,7 +249,7 @@ pub(crate) struct AcceptorExchange {
 impl AcceptorExchange {
     /// Processes the client's next message.
     ///
-    /// Like Java ZooKeeper, ignores the name under which the client wants to act, and uses the name in the ticket.
+    /// Like Java ZooKeeper, ignores the authorization identity requested by the client and uses the name in the ticket.
     ///
     /// # Errors
     /// If the client cannot be authenticated. This ends the exchange.

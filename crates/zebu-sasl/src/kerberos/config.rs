@@ -16,7 +16,7 @@ const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 const MAX_BYTES: u64 = 1 << 20;
 
-/// Maximum nesting depth of included files. Files that include each other exceed it, which is an error.
+/// Maximum nesting depth of included files. Circular includes exceed this limit and cause an error.
 const MAX_DEPTH: usize = 10;
 
 /// Where to find the Kerberos settings. Each field corresponds to a Java system property. By default, only the system's
@@ -49,7 +49,7 @@ pub(crate) struct Krb5Conf {
     path: PathBuf,
     default_realm: Option<String>,
     clock_skew: Duration,
-    /// The KDCs of each realm as `host` or `host:port`, in the order of the file.
+    /// The KDCs of each realm as `host` or `host:port`, in file order.
     kdcs: BTreeMap<String, Vec<String>>,
     /// Whether to look up the KDCs of a realm in DNS if the file lists none.
     looks_up_kdcs: bool,
@@ -145,8 +145,8 @@ impl Krb5Conf {
         self.looks_up_kdcs
     }
 
-    /// Returns the realm that `[domain_realm]` assigns to a host. The entry for the host's own name takes precedence
-    /// over those for its domains, and a nearer domain over a more distant one.
+    /// Returns the realm that `[domain_realm]` assigns to a host. An entry for the host itself takes precedence,
+    /// followed by the most specific matching domain.
     pub(super) fn realm_of_host(&self, host: &str) -> Option<&str> {
         let host = host.to_ascii_lowercase();
         let domains = host.match_indices('.').map(|(dot, _)| &host[dot..]);
@@ -225,8 +225,8 @@ impl Krb5Conf {
         Ok(())
     }
 
-    /// Stores one setting. If a setting occurs several times, the first value applies, as in MIT's library. Returns
-    /// `None` if the value is invalid.
+    /// Stores one setting. If a setting is repeated, the first value wins, as in MIT's library. Returns `None` if the
+    /// value is invalid.
     fn set(&mut self, place: &[&str], name: &str, value: &str) -> Option<()> {
         match (place, name) {
             (["libdefaults"], "default_realm") => {
@@ -265,8 +265,7 @@ fn seconds(text: &str) -> Option<Duration> {
         .map(|count| Duration::from_secs(u64::from(count) * unit))
 }
 
-/// Returns the files in an `includedir`, sorted by name. Like MIT's library, skips editors' backup copies and similar
-/// files.
+/// Returns the files in an `includedir`, sorted by name. Like MIT's library, skips editor backups and similar files.
 fn files_in(folder: &Path) -> Result<Vec<PathBuf>, KerberosError> {
     let is_meant = |name: &str| {
         let is_plain = name

@@ -62,7 +62,7 @@ impl QuorumConfig {
     /// Parses a complete new list of servers, separated by line breaks or commas. The version is 0.
     ///
     /// # Errors
-    /// If the list is malformed, or an ensemble cannot start with it.
+    /// If the list is malformed, or an ensemble could not start with these servers.
     ///
     /// Source: `QuorumPeerConfig.parseDynamicConfig`.
     pub fn from_new_members(text: &str, standalone_enabled: bool) -> Result<Self, ChangeError> {

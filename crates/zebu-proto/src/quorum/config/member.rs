@@ -18,9 +18,8 @@ pub struct Member {
     pub role: Role,
     /// The address for clients, which follows the first `;` of the line.
     pub client: Option<HostPort>,
-    /// The address for clients that use TLS, which follows the second `;` of the line. Java ZooKeeper has written it
-    /// since release 3.10. Earlier releases refuse a configuration that contains this address, so zebu reads but never
-    /// writes it.
+    /// The address for TLS clients, which follows the second `;` in the line. Java ZooKeeper writes this address from
+    /// release 3.10 on. Earlier releases refuse a configuration that contains it, so zebu reads it but never writes it.
     pub secure_client: Option<HostPort>,
 }
 
@@ -29,7 +28,7 @@ pub struct Member {
 pub struct MemberAddress {
     /// A host name or an IP address, without brackets, like [`HostPort::host`].
     pub host: String,
-    /// The port on which the server accepts learners while it leads.
+    /// The port on which the server accepts learners while it is the leader.
     pub quorum_port: u16,
     /// The port for election messages.
     pub election_port: u16,
@@ -144,7 +143,7 @@ impl MemberAddress {
         parts.next().is_none().then_some((address, role))
     }
 
-    /// The address on which the server accepts learners while it leads.
+    /// The address on which the server accepts learners while it is the leader.
     #[must_use]
     pub fn quorum(&self) -> HostPort {
         HostPort {

@@ -91,8 +91,8 @@ impl QuorumConfig {
 
     /// The weight of a server's vote. A server of weight 0 cannot be elected.
     ///
-    /// Without groups, every server has weight 1, even an unknown one. With groups, a server outside all groups has
-    /// weight 0. In Java ZooKeeper, asking for its weight throws a `NullPointerException`.
+    /// Without groups, every server has weight 1, even an unknown server. With groups, a server that belongs to no
+    /// group has weight 0; Java ZooKeeper throws a `NullPointerException` in this case.
     #[must_use]
     pub fn weight(&self, sid: Sid) -> u64 {
         if !self.is_hierarchical() {

@@ -111,12 +111,11 @@ impl fmt::Display for QuorumConfig {
 }
 
 /// Sorts entries in the iteration order of a `java.util.HashMap` with numeric keys, i.e. by bucket. The low bits of the
-/// hash select the bucket. Within a bucket, Java keeps the order of insertion. This order is unknown here, so entries
-/// are sorted by key. Server ids below 16 never share a bucket.
+/// hash select the bucket. Within a bucket, Java keeps insertion order, which is unknown here, so entries are sorted by
+/// key instead. Server ids below 16 never share a bucket.
 fn in_order_of_java<T>(entries: impl Iterator<Item = (i64, T)>) -> Vec<(i64, T)> {
     let mut entries: Vec<_> = entries.collect();
-    // A Java hash map starts with 16 buckets. It doubles their number when it has more than three entries for every
-    // four buckets.
+    // A Java hash map starts with 16 buckets, and doubles in size when it is more than three quarters full.
     let mut places = 16_usize;
     while entries.len() > places / 4 * 3 {
         places *= 2;

@@ -37,7 +37,7 @@ fn incremental<'a>(joining: Option<&'a str>, leaving: Option<&'a str>, config_id
     }
 }
 
-/// The configuration that a transaction sets. Its ports differ between recordings.
+/// The configuration set by a transaction. Its ports differ between recordings.
 fn config(run: &Run, zxid: i64) -> String {
     let counter = usize::try_from(Zxid(zxid).counter()).unwrap();
     let Txn::Reconfig { data, .. } = TxnRecord::decode(&run.log[counter - 1].bytes).unwrap().txn else {
@@ -71,7 +71,7 @@ fn reconfigs(s: &mut Script<'_>) {
     let three = config(s.run, 0x1_0000_0008);
     assert!(three.ends_with("\nversion=100000008"), "{three}");
     let (member, _) = three.split_once('\n').unwrap();
-    // The request describes the joining server exactly like the returned configuration, including its role.
+    // The request describes the joining server exactly as the returned configuration does, including its role.
     s.request("reconfig/join", 7, &incremental(Some(member), None, -1));
     let data = Body::Data(Some(three.as_bytes()), config_stat(s.run, 0x1_0000_0008, 194));
     s.reply("reconfig/join", 7, 0x1_0000_0008, &data);

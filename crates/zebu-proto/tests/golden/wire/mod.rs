@@ -1,5 +1,4 @@
-//! Checks that the recorded frames between clients and servers are decoded correctly, and encoded again to the same
-//! bytes.
+//! Checks that the recorded client and server frames decode correctly and re-encode to the same bytes.
 
 mod connect;
 mod create;
@@ -168,7 +167,7 @@ impl<'a> Script<'a> {
         body.check(rest);
     }
 
-    /// Checks the next reply in this step, to a request with a watch type that release 3.8 does not know. Release 3.9
+    /// Checks the next reply in this step, for a request whose watch type is unknown to release 3.8. Release 3.9
     /// reports success without a record, and release 3.8 reports an error.
     #[track_caller]
     fn known_since_39(&mut self, name: &str, xid: i32, zxid: i64) {
@@ -209,8 +208,8 @@ impl<'a> Script<'a> {
         self.missed_event(name, zxid, event, path);
     }
 
-    /// Checks the type, path and zxid of a watch event that a client missed and receives after reconnecting. In this
-    /// case, the zxid is the same in all releases.
+    /// Checks the type, path and zxid of a missed watch event, delivered after the client reconnects. For such events,
+    /// the zxid is the same in all releases.
     #[track_caller]
     fn missed_event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
         let payload = self.take(name, |frame| frame.direction == Direction::Reply && is_event(frame));

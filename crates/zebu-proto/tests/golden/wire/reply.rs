@@ -37,7 +37,7 @@ pub(crate) enum Body<'a> {
 }
 
 impl Body<'_> {
-    /// Decodes the bytes as this kind of record, compares the result, and encodes it again.
+    /// Decodes the bytes as this kind of record, compares the result with `self`, and re-encodes it.
     #[track_caller]
     pub(crate) fn check(&self, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);

@@ -5,12 +5,12 @@ use zebu_proto::{AclList, OpCode, RequestedAcl};
 
 use super::{path, paths};
 
-/// Creates a node with the open ACL and without a time to live.
+/// Builds a create request with the open ACL and no time to live.
 pub(super) fn create<'a>(op: OpCode, node: &'a str, data: Option<&'a [u8]>, flags: i32) -> Request<'a> {
     Request::Create(open_node(op, node, data, flags))
 }
 
-/// Creates a node with the open ACL and a time to live of `ttl_ms` milliseconds.
+/// Builds a create request with the open ACL and a time to live of `ttl_ms` milliseconds.
 pub(super) fn create_with_ttl<'a>(node: &'a str, data: Option<&'a [u8]>, flags: i32, ttl_ms: i64) -> Request<'a> {
     Request::Create(CreateRequest {
         ttl_ms,

@@ -33,8 +33,8 @@ fn frames_of_a_secured_server() {
     });
 }
 
-/// Returns the token in the next frame in this step, but does not remove the frame. The record of a SASL request or
-/// reply consists of a single buffer, the token.
+/// Returns the token in this step's next frame, without consuming the frame. A SASL request or reply consists of a
+/// single buffer, the token.
 fn token(s: &Script<'_>, name: &str, direction: Direction) -> String {
     let frame = s
         .frames
@@ -45,8 +45,8 @@ fn token(s: &Script<'_>, name: &str, direction: Direction) -> String {
     String::from_utf8(reader.buffer("token").unwrap().unwrap().into()).unwrap()
 }
 
-/// Checks the first two SASL tokens: the client's empty token and the server's challenge. Returns the client's response
-/// to the challenge, and leaves the frame of that response for a later check.
+/// Checks the first two SASL tokens: the client's empty token and the server's challenge. Returns the client's
+/// response, leaving its frame for a later check.
 fn challenge_and_response(s: &mut Script<'_>, name: &str) -> String {
     s.request(name, 1, &Request::Sasl { token: b"" });
     let challenge = token(s, name, Direction::Reply);
