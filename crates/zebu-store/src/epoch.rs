@@ -38,8 +38,8 @@ pub struct Epochs {
     pub current: Epoch,
 }
 
-/// Temporary name under which Java ZooKeeper writes `currentEpoch` before it renames the file. If the last transaction
-/// has a later epoch than `currentEpoch`, a Java server adopts the epoch in this file when it starts.
+/// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. At startup, a Java server adopts the
+/// epoch in this file if its last transaction is from a later epoch than `currentEpoch`.
 const ANNOUNCEMENT: &str = "currentEpoch.tmp";
 
 impl Store {
@@ -59,8 +59,8 @@ impl Store {
         self.shared().write_epoch(file, epoch)
     }
 
-    /// Reads both epochs when the server starts. `last` is the last transaction on disk. If a file is missing, its
-    /// epoch is derived from the other data. Files that contradict the data are refused.
+    /// Reads both epochs at startup. `last` is the last transaction on disk. If an epoch file is missing, its value is
+    /// derived from the other data. A file that contradicts the data is an error.
     ///
     /// The data may belong to a later epoch than `currentEpoch`. Java ZooKeeper logs the history of a new leader, or
     /// writes the leader's whole tree, before it updates `currentEpoch`. A crash in between may leave only the
@@ -97,8 +97,8 @@ impl Store {
         if found != Some(current) {
             self.write_epoch(EpochFile::Current, current)?;
         }
-        // Remove a leftover `currentEpoch.tmp`. Otherwise, a Java server could later adopt the epoch in this file,
-        // although its data belongs to another epoch.
+        // Remove any leftover `currentEpoch.tmp`, or a Java server could later adopt its epoch even though the data on
+        // disk belongs to a different one.
         self.shared().remove_announcement()?;
         Ok(Epochs { accepted, current })
     }
@@ -119,8 +119,7 @@ impl Shared {
         let Some(number) = read_number(&*self.disk, &path)? else {
             return Ok(None);
         };
-        // With `db.autocreate=false`, a Java server without data uses the zxid -1. Its epoch is also -1, and the server
-        // writes this number to the file.
+        // With `db.autocreate=false`, a Java server with no data uses zxid -1, and so writes epoch -1 to the file.
         let number = if number == -1 { 0 } else { number };
         match u32::try_from(number) {
             Ok(epoch) => Ok(Some(Epoch(epoch))),
@@ -137,9 +136,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Durably writes `epoch` to `currentEpoch.tmp`. Call this before a snapshot of that epoch becomes the newest one,
-    /// while `currentEpoch` still contains an earlier epoch. Without this file, a Java server would refuse to start in
-    /// that state.
+    /// Durably writes `epoch` to `currentEpoch.tmp`. Call this before installing a snapshot whose epoch is later than
+    /// `currentEpoch`. Without the temporary file, a Java server would refuse to start from that snapshot.
     pub(crate) fn announce_epoch(&self, epoch: Epoch) -> Result<(), StoreError> {
         self.write_whole(&self.snapshot_dir, ANNOUNCEMENT, epoch.to_string().as_bytes())
     }

@@ -42,7 +42,7 @@ pub enum StoreError {
         /// Path of the lock file.
         path: PathBuf,
     },
-    /// A file is in a directory where files of its type are ignored.
+    /// A file is in the wrong directory for its type, and would be ignored there.
     #[error(
         "{} would be ignored in this directory, because dataDir and dataLogDir differ. Move the file to {}, or, if \
          dataLogDir was changed, change it back",
@@ -104,7 +104,7 @@ pub enum StoreError {
         /// Zxid of the damaged snapshot.
         zxid: Zxid,
     },
-    /// There is a log, but no snapshot from before its first transaction.
+    /// There is a log, but no snapshot older than its first transaction.
     #[error(
         "{} contains transactions, but there is no snapshot from before them. Check dataDir; if you are upgrading from \
          release 3.4 and the log is complete, start once with -D zookeeper.snapshot.trust.empty=true",
@@ -220,8 +220,8 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// Returns advice on how to replace a snapshot that cannot be loaded. Returns an empty text if the operating system
-/// reported the error: the snapshot may be undamaged, and the error itself says what to do.
+/// Returns advice on replacing a snapshot that cannot be loaded. Returns an empty string for operating system errors,
+/// since the snapshot may be intact and the error already includes advice.
 const fn replacement(error: &StoreError) -> &'static str {
     match error {
         StoreError::Io { .. } => "",
@@ -287,10 +287,10 @@ pub enum LogProblem {
     /// The record's body does not match its checksum.
     #[error("wrong checksum")]
     Checksum,
-    /// The byte that ends every record is missing or wrong.
+    /// The record's end marker is missing or wrong.
     #[error("missing end-of-record mark")]
     EndMark,
-    /// More data follows a run of zeros, which should mark the end of the log.
+    /// There is more data after the run of zeros that should end the log.
     #[error("zeros between records")]
     Hole,
     /// The body is too short to contain a zxid.

@@ -1,14 +1,14 @@
 //! Replaces all data on disk with the state received from a leader.
 //!
-//! The server may crash between any two steps, and the next server to open the directory may be a Java server. So after
-//! each step, the files are also valid for Java ZooKeeper, and no step is left that only zebu could complete.
+//! The server may crash between any two steps, and the next server to open the directory may be a Java server. Every
+//! step therefore leaves files that Java ZooKeeper can use, with no cleanup that only zebu could finish.
 //!
 //! 1. The snapshot is written and synced under a name that no server reads.
 //! 2. The snapshot is renamed to its final name. From then on, a restart recovers the new state and does not need the
 //!    older files. If the old history extends beyond the snapshot, a restart still recovers the old history. This is
 //!    correct, because this server has not acknowledged the new one yet.
-//! 3. The log is removed, newest file first, and then the other snapshots, newest first. The old history only becomes
-//!    shorter and never has a gap. In the end, it contains nothing newer than the snapshot.
+//! 3. The log files are removed, then the other snapshots, both newest first. The old history thus shrinks from the end
+//!    and never has a gap. Eventually it contains nothing newer than the snapshot.
 //!
 //! If the old files were removed first, a history that other servers rely on could be lost. If the old log were kept,
 //! learners could later receive it as part of the new history (ZOOKEEPER-2846).
@@ -46,16 +46,16 @@ impl Shared {
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Prepares `currentEpoch` for a snapshot of the later `epoch`. The file and the history cannot be replaced in one
-    /// step, so `currentEpoch` must be valid for both the old history and the snapshot.
+    /// Prepares `currentEpoch` for a snapshot from a later epoch, `epoch`. The file cannot be replaced atomically with
+    /// the history, so it must be valid for both the old history and the snapshot.
     ///
-    /// If `currentEpoch` is missing, zebu and Java ZooKeeper use the epoch of the last transaction. This is always
-    /// correct for the snapshot. If it is also correct for the old history, this method removes the file. Otherwise,
-    /// the file stays, and `currentEpoch.tmp` contains the snapshot's epoch for Java ZooKeeper.
+    /// If `currentEpoch` is missing, zebu and Java ZooKeeper fall back to the epoch of the last transaction, which is
+    /// always correct for the snapshot. If the fallback is also correct for the old history, this method removes the
+    /// file. Otherwise it keeps the file and writes the snapshot's epoch to `currentEpoch.tmp` for Java ZooKeeper.
     ///
-    /// If the server crashes before the snapshot gets its final name, a wrong `currentEpoch.tmp` remains. A Java server
-    /// would use it only after another crash, during the transfer of another leader's history. Java ZooKeeper's own
-    /// temporary files have the same effect.
+    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server would use that
+    /// file only if it crashed again while receiving another leader's history. Java ZooKeeper's own temporary files
+    /// carry the same risk.
     fn leave_epoch_open(&self, epoch: Epoch) -> Result<(), StoreError> {
         let log = layout::list_logs(&*self.disk, &self.log_dir)?
             .pop()

@@ -1,4 +1,4 @@
-//! Names of files and directories. "Format 1" below means the names that early versions of zebu used.
+//! File and directory names. "Format 1" below refers to the names used by early versions of zebu.
 
 use std::path::{Path, PathBuf};
 
@@ -8,24 +8,24 @@ use crate::{Disk, RecoverySink, Sections, StoreError, snapshot};
 
 /// Subdirectory of `dataDir` and `dataLogDir` that contains the files. The number is the version of the format.
 pub(crate) const VERSION_DIR: &str = "version-2";
-/// Prefix of files that are still being written. Files left by an interrupted write are removed when a store is opened.
-/// A suffix would not protect these files: a Java server reads every file whose name begins with `log.` or `snapshot.`
-/// and a number.
+/// Prefix for files that are still being written. Leftovers from interrupted writes are removed when a store is opened.
+/// A suffix would not hide such files from a Java server, which reads every file whose name begins with `log.` or
+/// `snapshot.` and a number.
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 /// Suffix that Java ZooKeeper uses for incomplete files.
 const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
 /// Suffix that early versions of zebu (format 1) used for incomplete files. Java ZooKeeper ignores the suffix, so it
 /// may have loaded a complete snapshot with this name and logged further transactions.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
-/// Suffix that early versions of zebu (format 1) used for a snapshot received from a leader, until the older files had
-/// been removed.
+/// Suffix that early versions of zebu (format 1) kept on a snapshot received from a leader until the older files were
+/// removed.
 const INSTALL_SUFFIX_1: &str = ".zebu-install";
 /// File that is locked while a store is open.
 pub(crate) const LOCK_FILE: &str = "zebu.lock";
 
-/// File that contains the name of the newest log file created by zebu: see `log/newest.rs`.
+/// File that names the newest log file created by zebu. See `log/newest.rs`.
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
-/// File that contains the name of the log file that must exist: see `log/newest.rs`.
+/// File that names the log file recovery expects to find. See `log/newest.rs`.
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
 
 const LOG_PREFIX: &str = "log.";
@@ -117,7 +117,7 @@ impl SnapshotFile {
         file_name(&self.path) == Some(&*snapshot_name(self.zxid, self.compression))
     }
 
-    /// Returns whether the file has the name that a server gives to a snapshot while it writes or installs it.
+    /// Returns whether the file has the temporary name of a snapshot that is being written or installed.
     pub(crate) fn has_temporary_name(&self) -> bool {
         let name = snapshot_name(self.zxid, self.compression);
         let suffix = file_name(&self.path).and_then(|path| path.strip_prefix(&*name));
@@ -169,8 +169,7 @@ pub(crate) fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}")
 }
 
-/// Returns whether `name` is a temporary name that every server ignores. Interrupted writes leave files with temporary
-/// names.
+/// Returns whether `name` is a temporary name that all servers ignore, as left by an interrupted write.
 pub(crate) fn is_leftover(name: &str) -> bool {
     let is_temporary = name.starts_with(TEMPORARY_PREFIX) || name.ends_with(TEMPORARY_SUFFIX_1);
     is_temporary && parse_snapshot_name(name).is_none()
@@ -193,9 +192,9 @@ pub(crate) fn parse_log_name(name: &str) -> Option<Zxid> {
     parse_hex(name.strip_prefix(LOG_PREFIX)?)
 }
 
-/// Parses the name of a snapshot as Java ZooKeeper does: after the number, it ignores everything except a compression
-/// suffix. So both implementations find the same snapshots, including a `snapshot.5.tmp` left by an interrupted Java
-/// server.
+/// Parses a snapshot's file name the way Java ZooKeeper does, ignoring everything after the number except a compression
+/// suffix. Both implementations therefore find the same snapshots, including a `snapshot.5.tmp` left by an interrupted
+/// Java server.
 ///
 /// Source: `Util.getZxidFromName`.
 pub(crate) fn parse_snapshot_name(name: &str) -> Option<(Zxid, Compression)> {

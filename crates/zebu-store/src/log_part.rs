@@ -1,4 +1,4 @@
-//! Reads a part of the log for a learner that needs transactions that are no longer in memory.
+//! Reads part of the log for a learner when the transactions it needs are no longer in memory.
 //!
 //! Source: `ZKDatabase.getProposalsFromTxnLog`. Java ZooKeeper sends all transactions in its files, even if there is a
 //! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846). This module returns a part
@@ -19,7 +19,7 @@ pub struct LogPart {
     pub records: Vec<(Zxid, Vec<u8>)>,
 }
 
-/// Reads a part of the log in several calls. If a transaction may be missing, the part ends before the gap.
+/// Reads part of the log incrementally. Stops early at any point where a transaction may be missing.
 #[derive(Debug)]
 pub struct LogPartReader {
     log: LogIterator,
@@ -37,8 +37,8 @@ impl LogPartReader {
         self.last
     }
 
-    /// Reads transactions until their total size reaches `bytes`, but at least one. Returns an empty list at the end of
-    /// the part.
+    /// Reads transactions until their total size reaches `bytes`, and always reads at least one. Returns an empty list
+    /// when none are left.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.
@@ -87,8 +87,8 @@ impl Store {
         reader.map(|mut reader| reader.read(usize::MAX)).transpose()
     }
 
-    /// Prepares to read the transactions after `after` up to `until`, which must have been flushed. This is safe while
-    /// a [`crate::LogWriter`] is in use.
+    /// Creates a reader for the transactions from `after` (exclusive) to `until`, which must already be flushed. Safe
+    /// to call while a [`crate::LogWriter`] is in use.
     ///
     /// This method first reads the whole range to check it, without keeping it in memory. Returns `None` if the log
     /// does not reach back to `after`, if a transaction may be missing in the range, or if the range has more than
@@ -110,7 +110,7 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Start with the first transaction in the file, to detect a gap before `after` too.
+        // Start at the file's first transaction, so that a gap before `after` is also detected.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {
@@ -242,7 +242,8 @@ mod tests {
         store
     }
 
-    /// Reads the rest of the log one transaction at a time. Returns the last transaction before the rest, and the rest.
+    /// Reads the rest of the log one transaction at a time. Returns the preceding transaction along with the
+    /// transactions read.
     fn rest(store: &Store, after: i64, until: i64) -> Option<(i64, Vec<i64>)> {
         let mut reader = store.log_rest_reader(Zxid(after), Zxid(until)).unwrap()?;
         let before = reader.last().0;

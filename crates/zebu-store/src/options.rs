@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::Compression;
 
-/// The directories of a store and the format of its files. The store reads no other configuration.
+/// A store's directories and file format settings. The store reads no other configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreOptions {
     /// `dataDir`: directory for snapshots, epoch files and `myid`.
@@ -16,8 +16,8 @@ pub struct StoreOptions {
     /// `forceSync`: whether a flush waits until the data is on disk. If false, a power failure can lose acknowledged
     /// writes.
     pub force_sync: bool,
-    /// `snapshot.compression.method`: compression of new snapshots. Existing snapshots can be read whatever their
-    /// compression.
+    /// `snapshot.compression.method`: how new snapshots are compressed. Existing snapshots are readable regardless of
+    /// this setting.
     pub compression: Compression,
     /// `txnLogSizeLimitInKb`, in bytes: a log file above this size is closed after a flush. 0 means no limit.
     pub log_size_limit_bytes: u64,
@@ -31,8 +31,8 @@ pub struct StoreOptions {
     pub trust_empty: bool,
     /// `datadir.autocreate`: whether to create missing `version-2` directories.
     pub auto_create_dir: bool,
-    /// `db.autocreate`: whether a server with an empty directory may vote and lead, as in a new ensemble. If false, a
-    /// leader must send its state first, unless the file `initialize` exists.
+    /// `db.autocreate`: whether a server with an empty directory may vote and lead, as in a new ensemble. If false, the
+    /// server must first receive the state from a leader, unless the file `initialize` exists.
     pub auto_create_db: bool,
 }
 

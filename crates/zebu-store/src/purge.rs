@@ -1,4 +1,4 @@
-//! Deletes files that are no longer needed because there are newer snapshots.
+//! Deletes files made obsolete by newer snapshots.
 //!
 //! Source of the rule: `org.apache.zookeeper.server.PurgeTxnLog`. Java ZooKeeper checks only the last bytes of the
 //! snapshots that it keeps, so it may delete the only undamaged one. Zebu verifies all checksums of a snapshot before
@@ -20,10 +20,10 @@ pub struct Purged {
 }
 
 impl Store {
-    /// Deletes old files. Keeps the `retain` newest undamaged snapshots (at least one), and every log file that the
-    /// oldest of them needs. If there are fewer undamaged snapshots, nothing is deleted.
+    /// Deletes old files. Keeps the `retain` newest intact snapshots (at least one) and the log files needed to recover
+    /// from the oldest of them. Deletes nothing if there are fewer than `retain` intact snapshots.
     ///
-    /// Verifies every snapshot that this store has neither loaded nor written, by reading it completely.
+    /// Any snapshot that this store did not load or write itself is read in full to verify it.
     ///
     /// # Errors
     /// If the disk fails.

@@ -4,8 +4,8 @@
 //! the end of the log, and removes partial writes that a full disk left between complete records. Finally, it syncs
 //! every file that it read: after a crash of the process, the data may still be only in the operating system's cache.
 //!
-//! Source of the rules: `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. The rules here differ where
-//! Java ZooKeeper skips unreadable data, or refuses to start although nothing was lost.
+//! Based on `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. Zebu deviates where Java ZooKeeper would
+//! skip unreadable data, or would refuse to start even though nothing was lost.
 
 use std::error::Error;
 use std::io;
@@ -56,7 +56,8 @@ pub trait RecoverySink {
     /// is valid: Java servers write the ACL table before the nodes, while clients continue to write.
     fn node(&mut self, node: NodeRecord<'_>) -> Result<(), SinkError>;
 
-    /// Receives the digest in the snapshot. It may belong to a later transaction than the one in the snapshot's name.
+    /// Receives the snapshot's digest, which may correspond to a later transaction than the one in the snapshot's file
+    /// name.
     fn digest(&mut self, digest: SnapshotDigest);
 
     /// Reports that the snapshot is complete and its checksums are correct. Not called if there is no snapshot.
@@ -89,8 +90,8 @@ pub struct Recovered {
     pub snapshot: Option<SnapshotFile>,
     /// Number of nodes in the snapshot.
     pub nodes: u64,
-    /// Errors from snapshots that are newer than the loaded one but unreadable. Nothing is lost, because the log
-    /// contains all their transactions.
+    /// Errors from unreadable snapshots newer than the loaded one. Nothing is lost, because the log contains all their
+    /// transactions.
     pub damaged_snapshots: Vec<StoreError>,
     /// Last transaction, or 0 in a new database.
     pub last_zxid: Zxid,
@@ -106,18 +107,18 @@ pub struct Recovered {
     /// Whether the server must write a snapshot before anything else. This is the case if the directory was empty or
     /// contained only a log.
     pub needs_snapshot: bool,
-    /// Whether the server may vote and lead. It may not if the directory is empty although a database was expected
-    /// ([`crate::StoreOptions::auto_create_db`]). A leader must then send its state first.
+    /// Whether the server may vote and lead. False if a database was expected ([`crate::StoreOptions::auto_create_db`])
+    /// but the directory is empty. The server must then first receive the state from a leader.
     pub trustworthy: bool,
 }
 
-/// An incomplete write that was removed from the end or the middle of a log file. Its transactions were never
-/// acknowledged, or the log contains them again after the removed part.
+/// An incomplete write that was removed from the end or the middle of a log file. Its transactions were either never
+/// acknowledged or logged again later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// Path of the log file. The file was deleted if it had no complete record.
     pub path: PathBuf,
-    /// Offset of the removed part in the log file. The last complete record before the removed part ends there.
+    /// Offset of the removed bytes in the log file, which is also the end of the preceding complete record.
     pub offset: u64,
     /// Kind of damage. `None` for a file without a header, and for a part removed from between complete records.
     pub problem: Option<LogProblem>,
@@ -133,8 +134,8 @@ impl Store {
     /// disk fails.
     pub fn recover(&self, sink: &mut dyn RecoverySink) -> Result<Recovered, StoreError> {
         let mut recovered = Recovered::default();
-        // Remove the marker file at every start, even if there is data. Otherwise, it would permit a new database if
-        // the data is lost later.
+        // Remove the marker file on every start, even if there is data. A leftover marker would allow a new database to
+        // be created if the data were later lost.
         let may_start_new = self.may_start_new()?;
         let mut lost = self.load_snapshot(sink, &mut recovered)?;
         let files = self.logs()?;
@@ -230,17 +231,17 @@ impl Store {
         Ok(lost)
     }
 
-    /// Checks that a directory without a log and without a usable snapshot can be that of a new database. `unfinished`
-    /// contains the incomplete snapshots in this directory.
+    /// Checks that it is safe to treat a directory with no log and no usable snapshot as a new database. `unfinished`
+    /// lists the directory's incomplete snapshots.
     ///
     /// Usually, an incomplete snapshot comes from an interrupted server that still has its data in older files. This
     /// directory has no older files, so the snapshot was the only copy of the data: either a backup that was copied
     /// only in part, or a leader's tree whose end was lost. (Java ZooKeeper refuses this only for compressed snapshots,
     /// and otherwise starts with an empty database.)
     ///
-    /// A valid directory may contain nothing but two incomplete snapshots: the first snapshot of a new database, and
-    /// the tree that a Java server was receiving from its first leader. That server has not acknowledged the tree, so
-    /// `currentEpoch` still contains an earlier epoch.
+    /// Two kinds of incomplete snapshot are harmless here: the first snapshot of a new database, and a tree that a Java
+    /// server was receiving from its first leader. In the second case the server never acknowledged the tree, so
+    /// `currentEpoch` still holds an earlier epoch.
     fn check_new_database(&self, unfinished: &[Lost]) -> Result<(), StoreError> {
         let current = match self.read_epoch(EpochFile::Current) {
             Ok(current) => current,
@@ -299,8 +300,8 @@ impl Store {
         Ok(())
     }
 
-    /// Removes the incomplete snapshots that interrupted servers left under temporary names. Other files whose names
-    /// begin like that of a snapshot, such as checksums and archives, belong to the operator.
+    /// Removes incomplete snapshots that interrupted servers left under temporary names. Other files with a
+    /// snapshot-like prefix, such as checksums and archives, belong to the operator.
     fn remove_unfinished_snapshots(&self) -> Result<(), StoreError> {
         let shared = self.shared();
         let mut unfinished = Vec::new();
@@ -420,9 +421,10 @@ impl Store {
         let path = shared.log_dir.join(layout::cut_name(file.first, part.start));
         match copy(&*shared.disk, &reader, part, &path) {
             Ok(()) => Ok(Some(path)),
-            // The copy is optional, because a server must be able to start on a full disk and then purge old files.
+            // Skip the copy if the disk is full: the server must still be able to start, so that it can purge old
+            // files.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => match shared.disk.remove(&path) {
-                // Without a free inode, the file was not even created.
+                // If the disk is out of inodes, the file was never created.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("remove", &path, error)),
                 _ => Ok(None),
             },
@@ -441,8 +443,8 @@ impl Store {
         shared.sync_dir(&shared.log_dir)
     }
 
-    /// Path of the marker file `initialize`. If it exists at the next start, an empty directory may become a new
-    /// database although [`crate::StoreOptions::auto_create_db`] is off. Every start removes the file.
+    /// Path of the `initialize` marker file. If the marker exists at startup, an empty directory may become a new
+    /// database even with [`crate::StoreOptions::auto_create_db`] off. The marker is removed on every start.
     ///
     /// Source: `FileTxnSnapLog.restore`, which also expects this file in the log directory, not in the snapshot
     /// directory.
@@ -451,7 +453,7 @@ impl Store {
         self.options().log_dir.join("initialize")
     }
 
-    /// Returns whether an empty directory may become a new database. The marker file permits this once.
+    /// Returns whether an empty directory may become a new database. The marker file allows this for one start only.
     fn may_start_new(&self) -> Result<bool, StoreError> {
         let shared = self.shared();
         let marker = self.new_database_marker();
@@ -497,7 +499,7 @@ fn copy(disk: &dyn Disk, reader: &LogFileReader, range: Range<u64>, path: &Path)
     target.sync_all().map_err(write)
 }
 
-/// A snapshot that could not be loaded and is newer than the loaded one. The log must contain its transactions.
+/// An unloadable snapshot that is newer than the loaded one. The log must contain its transactions.
 struct Lost {
     zxid: Zxid,
     error: StoreError,
@@ -505,7 +507,7 @@ struct Lost {
     is_unfinished: bool,
 }
 
-/// Returns an error if `lost` contains any snapshots. They must be sorted from newest to oldest.
+/// Returns an error if `lost` contains any snapshots. `lost` must be sorted newest first.
 fn no_usable<'a>(mut lost: impl Iterator<Item = &'a Lost>) -> Result<(), StoreError> {
     match lost.next() {
         None => Ok(()),
@@ -528,25 +530,25 @@ impl Lost {
         }
     }
 
-    /// Returns whether transactions of this snapshot are missing. `last` is the last transaction of the log, which does
-    /// not contain the snapshot's zxid.
+    /// Returns whether any of this snapshot's transactions are lost, given that the log lacks the snapshot's zxid.
+    /// `last` is the last transaction in the log.
     ///
-    /// An incomplete snapshot alone does not prove a loss, because its last transactions may never have reached the
-    /// disk. But if the log continues beyond the snapshot's zxid, the snapshot was once complete and Java ZooKeeper has
-    /// overwritten it: after receiving a leader's tree, a Java server writes its next snapshot to the same file if
-    /// there was no transaction in between.
+    /// An incomplete snapshot alone does not prove data loss, because its last transactions may never have reached the
+    /// disk. But if the log continues past the snapshot's zxid, the snapshot was once complete and was later
+    /// overwritten. A Java server does this after receiving a leader's tree: if no transaction arrives before its next
+    /// snapshot, it reuses the same file.
     ///
-    /// A zxid with counter 0 starts an epoch and is not a transaction. A Java server uses such a zxid for a snapshot of
-    /// its leader's tree, which may contain transactions that the log lacks, but also for snapshots of its own complete
-    /// history. A snapshot with such a zxid therefore counts as missed if it is damaged, but not if it is incomplete.
+    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A Java server uses such zxids for
+    /// two kinds of snapshot: its leader's tree, which may contain transactions missing from the log, and its own
+    /// complete history. Such a snapshot therefore counts as data loss if it is damaged, but not if it is merely
+    /// incomplete.
     fn is_missed(&self, last: Zxid) -> bool {
         !self.is_unfinished || (self.zxid.counter() != 0 && self.zxid < last)
     }
 }
 
-/// Replays the log and returns its last transaction. The snapshots in `lost` could not be loaded, so the log must
-/// contain their transactions. Returns an error if the log lacks any of them, because the snapshot was ahead of the log
-/// or came from a leader.
+/// Replays the log and returns its last transaction. The log must cover the snapshots in `lost`, which could not be
+/// loaded. Returns an error if it does not, which happens when a snapshot was ahead of the log or came from a leader.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,

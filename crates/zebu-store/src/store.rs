@@ -29,11 +29,11 @@ pub(crate) struct Shared {
     pub(crate) options: StoreOptions,
     pub(crate) snapshot_dir: PathBuf,
     pub(crate) log_dir: PathBuf,
-    /// Snapshots that have been completely read or written since the store was opened. [`Store::purge`] does not verify
+    /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
     /// them again.
     trusted: Mutex<BTreeSet<PathBuf>>,
-    /// First transaction of the log file named in `zebu.expected-log`. `None` if no log file has to exist. The lock
-    /// also prevents two threads from writing that file at the same time.
+    /// First transaction of the log file named in `zebu.expected-log`, or `None` if no log file is required. The lock
+    /// also serializes writes to `zebu.expected-log`.
     expected_log: Mutex<Option<Zxid>>,
     locks: Vec<Box<dyn DiskLock>>,
 }
@@ -52,8 +52,8 @@ impl Store {
     /// writes.
     ///
     /// # Errors
-    /// If a directory is missing and the options forbid creating it, is locked by another process, or contains files
-    /// that belong in the other directory, or if the disk fails.
+    /// If a directory is locked by another process, contains files that belong in the other directory, or is missing
+    /// and may not be created. Also if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Self, StoreError> {
         let snapshot_dir = options.data_dir.join(layout::VERSION_DIR);
         let log_dir = options.log_dir.join(layout::VERSION_DIR);
@@ -215,13 +215,13 @@ impl Shared {
         Ok(())
     }
 
-    /// Makes all created, renamed and removed names in a directory durable.
+    /// Syncs a directory, making all file creations, renames and removals in it durable.
     pub(crate) fn sync_dir(&self, dir: &Path) -> Result<(), StoreError> {
         let synced = self.disk.sync_dir(dir);
         synced.map_err(|error| StoreError::io("sync", dir, error))
     }
 
-    /// Makes a file durable. The process that wrote it may not have synced it.
+    /// Syncs a file, in case the process that wrote it did not.
     pub(crate) fn sync_file(&self, path: &Path) -> Result<(), StoreError> {
         let synced = self.disk.open(path).and_then(|file| file.sync_all());
         synced.map_err(|error| StoreError::io("sync", path, error))
@@ -245,10 +245,10 @@ impl Shared {
     }
 }
 
-/// Creates `dir` if necessary, and makes its name durable.
+/// Creates `dir` if necessary, and makes its directory entry durable.
 ///
-/// The name of an existing directory is synced too. The process that created the directory may have crashed before the
-/// name was durable, and without the name all its contents would be lost.
+/// The entry is synced even if the directory already exists. The process that created it may have crashed before
+/// syncing, and losing the entry would lose the whole directory.
 fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<(), StoreError> {
     let exists = disk.exists(dir).map_err(|error| StoreError::io("access", dir, error))?;
     if !exists && !create {
@@ -286,8 +286,8 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn DiskLock>, StoreError> {
     })
 }
 
-/// Refuses log files in the snapshot directory and snapshots in the log directory. They mean that `dataLogDir` was
-/// changed but the files were not moved. The server would start without their data.
+/// Fails if there are log files in the snapshot directory or snapshots in the log directory. This happens when
+/// `dataLogDir` is changed without moving the files, and the server would otherwise start without that data.
 fn refuse_misplaced(disk: &dyn Disk, snapshot_dir: &Path, log_dir: &Path) -> Result<(), StoreError> {
     let misplaced = |path: &Path, belongs_in: &Path| StoreError::Misplaced {
         path: path.into(),

@@ -1,8 +1,8 @@
 //! Removes transactions that are not in the leader's history.
 //!
-//! If the requested last transaction is not in the log, Java ZooKeeper keeps the transaction after it, which is one too
-//! many. It also keeps snapshots that contain removed transactions (ZOOKEEPER-4837). This module truncates exactly, and
-//! removes these snapshots first.
+//! If the truncation point is not in the log, Java ZooKeeper keeps the next transaction, which is one too many. It also
+//! keeps snapshots that contain removed transactions (ZOOKEEPER-4837). This module truncates at the exact point, and
+//! removes such snapshots first.
 
 use std::path::PathBuf;
 
@@ -16,14 +16,13 @@ impl Store {
     /// Removes all transactions after `to` from the log, and the snapshots that contain any of them. Returns the last
     /// remaining transaction. This is `to`, or an earlier transaction if `to` is not in this history.
     ///
-    /// Must not be called while a [`crate::LogWriter`] is in use. After this call, any state loaded earlier by
-    /// [`Store::recover`] is out of date. After a crash during this call, some transactions after `to` may remain, but
-    /// without a gap.
+    /// Must not be called while a [`crate::LogWriter`] is in use. Invalidates any state loaded earlier by
+    /// [`Store::recover`]. A crash during this call may leave some transactions after `to`, but never a gap.
     ///
     /// # Errors
-    /// [`StoreError::TruncateImpossible`] if there is no undamaged snapshot at or before `to`, or if the log lacks
-    /// transactions up to `to` that are in a later snapshot. Nothing has been changed in this case. Otherwise, the same
-    /// errors as from [`Store::recover`] if the log is damaged or the disk fails.
+    /// [`StoreError::TruncateImpossible`] if there is no intact snapshot at or before `to`, or if some transactions up
+    /// to `to` exist only in a later snapshot and not in the log. Nothing is changed in either case. Fails like
+    /// [`Store::recover`] if the log is damaged or the disk fails.
     pub fn truncate_log(&self, to: Zxid) -> Result<Zxid, StoreError> {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
@@ -88,8 +87,8 @@ impl Store {
         })
     }
 
-    /// Returns the last transaction in the log up to and including `to`, and the first one after `to`. If the log
-    /// contains no transaction between `base` and `to`, returns `base` as the first result.
+    /// Returns the last logged transaction at or before `to`, and the first one after `to`. The first value is `base`
+    /// if the log has no transaction between `base` and `to`.
     fn around(&self, to: Zxid, base: Zxid) -> Result<(Zxid, Option<Zxid>), StoreError> {
         let mut log = self.log_after(base)?;
         let mut last = base;

@@ -1,8 +1,9 @@
-//! A small blocking client for tests that need more control than a client library offers: they read the zxid of every
-//! reply, leave requests unanswered, and drop connections.
+//! A small blocking client for tests that need more control than a client library offers, such as reading each reply's
+//! zxid, leaving requests unanswered, or dropping connections.
 //!
-//! It is written from the protocol's record definitions and shares no code with zebu, so it does not repeat errors in
-//! zebu's codec but detects them. [`Session`] is a connection with its session; [`request`] contains the records.
+//! The client is written from the protocol's record definitions and shares no code with zebu, so it exposes bugs in
+//! zebu's codec instead of reproducing them. [`Session`] is a connection and its session; [`request`] contains the
+//! records.
 
 pub mod request;
 mod wire;
@@ -14,15 +15,15 @@ use std::time::{Duration, Instant};
 pub use request::{Acl, Answer, Event, Mode, Op, Stat};
 use wire::{Reader, Writer};
 
-/// Time limit for a reply. Even on a loaded machine, a reply waits only for a few fsyncs, so a server that takes longer
-/// is assumed to hang.
+/// How long to wait for a reply. Even on a loaded machine a reply costs only a few fsyncs, so a server that takes
+/// longer is assumed to be hung.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a received frame in bytes.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
 /// The xid of pings and of the replies to them.
 const PING_XID: i32 = -2;
-/// Minimum time between two pings. It applies to sessions with a very short timeout.
+/// Minimum interval between pings. Matters only for sessions with a very short timeout.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Protocol error codes that the tests expect.
@@ -35,7 +36,7 @@ pub mod code {
     pub const NO_NODE: i32 = -101;
     /// The node's version differs from the required one.
     pub const BAD_VERSION: i32 = -103;
-    /// The servers of the new configuration have no synchronized quorum.
+    /// The new configuration does not have a quorum of synchronized servers.
     pub const NEW_CONFIG_NO_QUORUM: i32 = -13;
     /// Another reconfiguration is in progress.
     pub const RECONFIG_IN_PROGRESS: i32 = -14;
@@ -116,8 +117,7 @@ impl Session {
     /// reports that the session has expired.
     ///
     /// # Errors
-    /// If the server cannot be reached or closes the connection. A server closes it if it has not yet applied
-    /// `zxid_seen`.
+    /// If the server cannot be reached or closes the connection, as it does when it has not yet applied `zxid_seen`.
     pub fn renew(address: SocketAddr, ticket: Ticket, zxid_seen: i64) -> io::Result<Option<Self>> {
         Self::connect(address, ticket, zxid_seen, ANSWER_WITHIN)
     }
@@ -225,9 +225,8 @@ impl Session {
         }
     }
 
-    /// Waits for the reply to a request. Sends pings while it waits, like every client library. Without them, a
-    /// follower running Java 3.8.0 may delay the `sync` or write of its only client until another request arrives
-    /// (ZOOKEEPER-4537).
+    /// Waits for the reply to a request, sending pings in the meantime as client libraries do. Without pings, a Java
+    /// 3.8.0 follower may hold back its only client's `sync` or write until another request arrives (ZOOKEEPER-4537).
     fn answer(&mut self) -> io::Result<Reply> {
         if self.stream.buffer().is_empty() {
             let pause = Duration::from_millis(u64::try_from(self.ticket.timeout_ms).unwrap_or(0) / 3).max(PAUSE_MIN);
@@ -284,8 +283,8 @@ impl Session {
     /// # Errors
     /// The same as for [`Session::call`].
     pub fn call_all(&mut self, ops: &[Op]) -> io::Result<Vec<(Reply, Answer)>> {
-        // Number of requests to send before reading their replies. It keeps the server busy, but is low enough for the
-        // socket buffers of both sides.
+        // Number of requests to send before reading their replies. High enough to keep the server busy, but low enough
+        // not to fill the socket buffers on either side.
         const AT_ONCE: usize = 64;
         let mut answers = Vec::with_capacity(ops.len());
         for chunk in ops.chunks(AT_ONCE) {
@@ -324,12 +323,12 @@ impl Session {
     }
 }
 
-/// Returns whether an error means that the server hangs, rather than that the connection is closed.
+/// Returns whether an error indicates a hung server rather than a closed connection.
 pub fn is_hang(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut)
 }
 
-/// Returns whether an error means that the server sent an invalid message, rather than that the connection is closed.
+/// Returns whether an error indicates an invalid message from the server rather than a closed connection.
 pub fn is_nonsense(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }

@@ -20,12 +20,12 @@ const FILE: &str = "history.jsonl";
 pub struct Record {
     /// Number of the client.
     pub client: u32,
-    /// Sequence number of the client's connection, starting with 1.
+    /// Sequence number of the client's connection, starting at 1.
     pub connection: u32,
     /// Id of the session.
     pub session: i64,
-    /// Minimum time for which the server must keep the session, in milliseconds, counted from when the client sent the
-    /// last request that was answered. 0 if unknown.
+    /// How long the server must keep the session alive, in milliseconds, measured from when the last answered request
+    /// was sent. 0 if unknown.
     #[serde(default)]
     pub lives_ms: u64,
     /// Id of the server.
@@ -51,7 +51,7 @@ pub struct Record {
 pub enum Request {
     /// Creates a node with unique data, so that reads show which request wrote it.
     Create {
-        /// Path of the node, without the number that the server appends to the name of a sequential node.
+        /// Path of the node. For a sequential node, this excludes the sequence number.
         path: String,
         /// Data.
         value: String,
@@ -74,11 +74,11 @@ pub enum Request {
         /// Required data version; −1 for any.
         version: i32,
     },
-    /// Sets an ACL that grants everyone all permissions, and also grants one user the permission to read.
+    /// Sets an ACL that grants all permissions to everyone, plus an explicit read permission to one user.
     SetAcl {
         /// Path.
         path: String,
-        /// The user, in the format of the ACL scheme `digest`.
+        /// The user, in the format of the `digest` ACL scheme.
         user: String,
         /// Required ACL version; −1 for any.
         version: i32,
@@ -172,8 +172,8 @@ impl Request {
     }
 }
 
-/// Expands a value to the node's data. A suffix such as `+12` means that 12 dots follow the value, which keeps large
-/// data out of histories.
+/// Expands a value from the history into node data. A suffix such as `+12` stands for 12 trailing dots, which keeps
+/// large payloads out of histories.
 fn data_of(value: &str) -> Option<Vec<u8>> {
     if value == NULL {
         return None;
@@ -244,7 +244,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the zxid in the reply's header, if the reply shows the state of the tree.
+    /// Returns the zxid in the reply header, if the reply reflects the state of the tree.
     pub fn zxid(&self) -> Option<i64> {
         match self {
             Self::Done { zxid, .. } | Self::Refused { zxid, .. } => Some(*zxid),
@@ -252,7 +252,7 @@ impl Outcome {
         }
     }
 
-    /// Returns whether the request was certainly executed.
+    /// Returns whether the request is known to have been executed.
     pub fn is_done(&self) -> bool {
         matches!(self, Self::Done { .. })
     }
@@ -260,7 +260,7 @@ impl Outcome {
     /// Determines the outcome of `op` from its reply.
     ///
     /// # Errors
-    /// If the reply cannot be decoded, or contains an error that no server may return.
+    /// If the reply cannot be decoded, or contains an error code that a server must never return.
     pub fn of(op: &Op, reply: &Reply) -> io::Result<Self> {
         /// Error codes that leave the outcome unknown: the connection is about to close, or the server is overloaded.
         const LEFT_OPEN: [i32; 3] = [-4, -7, -127];
@@ -271,7 +271,8 @@ impl Outcome {
             (Op::Multi(_), _) => None,
             _ => Some(0),
         };
-        // If a multi fails, Java may return the error in the header or only in the results.
+        // When a multi fails, a Java server may report the error in the reply header, or only in the individual
+        // results.
         Ok(match answer.multi_failure().unwrap_or(reply.err) {
             code::OK => Self::Done {
                 zxid,
@@ -317,7 +318,7 @@ pub enum Answer {
     Nothing,
     /// A node was created.
     Created {
-        /// Path of the node, including the number that the server appended to the name of a sequential node.
+        /// Path of the node. For a sequential node, this includes the sequence number.
         path: String,
         /// Stat of the node. Absent in a multi.
         stat: Option<Stat>,

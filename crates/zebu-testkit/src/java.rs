@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::workspace::Workspace;
 
-/// The 3.9 release that the test suites use: the newest one whose artifacts are all published.
+/// The 3.9 release used by the test suites: the newest with a complete set of published artifacts.
 pub const MAVEN_VERSION: &str = "3.9.5";
 
 /// The newest 3.8 release. Before an ensemble is upgraded from 3.8 to 3.9, all its servers should run this release.
@@ -54,7 +54,7 @@ impl JavaVersion {
         std::env::join_paths(jars).context("a library's path holds a colon")
     }
 
-    /// Returns the folder that contains the libraries of this version from Maven.
+    /// Returns the folder containing this version's Maven libraries.
     pub fn maven_folder(self, workspace: &Workspace) -> PathBuf {
         workspace.interop_target("maven").join(self.number())
     }

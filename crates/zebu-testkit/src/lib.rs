@@ -1,4 +1,4 @@
-//! Shared code for the test suites that run real servers. Each suite only has to describe its faults.
+//! Shared code for the test suites that run real servers. Each suite only has to describe the faults it injects.
 //!
 //! | Module | Contents |
 //! |---|---|

@@ -106,7 +106,7 @@ fn sets(records: &[Record]) -> Vec<(i64, usize, String)> {
     sets
 }
 
-/// Returns the zxid of the reply, the zxid of the data and the record index for each successful read of this node.
+/// Returns the reply zxid, data zxid and record index of each successful read of this node.
 fn reads(records: &[Record], path: &str) -> Vec<(i64, i64, usize)> {
     let mut reads = Vec::new();
     for (index, record) in records.iter().enumerate() {
@@ -249,8 +249,8 @@ fn dirty_read(records: &mut [Record]) -> Option<String> {
 
 fn stale_read(records: &mut [Record]) -> Option<String> {
     let sets = sets(records);
-    // Use only acknowledged writes. An unanswered write may never have been executed, so a read that does not show it
-    // is not necessarily stale.
+    // Use only acknowledged writes. An unanswered write may never have been executed, so a read that misses it is not
+    // necessarily stale.
     let is_acknowledged = |mzxid: i64| sets.binary_search_by_key(&mzxid, |(zxid, _, _)| *zxid).is_ok();
     for (_, _, path) in &sets {
         let reads = reads(records, path);
@@ -305,7 +305,7 @@ fn lists(records: &[Record], folder: &str) -> Vec<(i64, usize)> {
     lists
 }
 
-/// Returns the names and the Stat from the reply to a read of a child list.
+/// Returns the child names and Stat from a child list reply.
 fn list(record: &mut Record) -> Option<(&mut Vec<String>, &mut Stat)> {
     match &mut record.outcome {
         Outcome::Done {
@@ -420,8 +420,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // Nodes known to have held the lock, each with the zxid of the first child list that showed this to the node's own
-    // session.
+    // Nodes known to have held the lock, each with the zxid of the first child list in which its session saw that it
+    // was the holder.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

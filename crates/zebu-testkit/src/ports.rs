@@ -20,8 +20,8 @@ const END: u16 = 32_000;
 /// Number of searches for free ports so far. Each search starts at a different port.
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// Ports that were returned before. They are not returned again, because a suite may not have started its server yet,
-/// or may be restarting it.
+/// Ports already handed out. They are not reused, because a suite may not have started its server yet, or may be
+/// restarting it.
 static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns a port that is not in use.
@@ -50,7 +50,7 @@ pub fn free_ports(count: u16) -> Result<u16> {
         if returned.is_empty() {
             break;
         }
-        // All free ports have been returned before. Most of them are no longer needed, so allow them again.
+        // Every free port has already been handed out. Most are no longer needed, so allow them to be reused.
         returned.clear();
     }
     bail!("no {count} consecutive free ports between {FIRST} and {END}")
@@ -61,8 +61,8 @@ pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Returns the first port of the next block of candidates. The process id determines the first block, so processes that
-/// run at the same time search different blocks.
+/// Returns the first port of the next block of candidates. The starting block depends on the process id, so concurrent
+/// processes search different blocks.
 fn candidate(count: u16, places: u16) -> u16 {
     let turn = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
     let place = (process::id().wrapping_mul(97) + turn) % u32::from(places);

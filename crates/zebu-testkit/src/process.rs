@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Interval for polling conditions that do not trigger an event, such as an open port or the exit of another process.
+/// Polling interval for conditions with no notification, such as a port opening or another process exiting.
 const POLL: Duration = Duration::from_millis(10);
 
 /// A child process whose output goes to a log file.
@@ -68,7 +68,7 @@ impl Process {
     /// Returns the exit status, or `None` if the process is still running.
     ///
     /// # Errors
-    /// If the operating system does not know the process.
+    /// If the operating system has no record of the process.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         self.child
             .try_wait()
@@ -78,8 +78,8 @@ impl Process {
     /// Waits until `ready` returns true.
     ///
     /// # Errors
-    /// If the process exits first, or `ready` does not return true before the timeout `within`. The error contains the
-    /// end of the log.
+    /// If the process exits first, or `ready` has not returned true when the `within` timeout expires. The error
+    /// includes the tail of the log.
     pub fn wait_until(&mut self, within: Duration, mut ready: impl FnMut() -> bool) -> Result<()> {
         let deadline = Instant::now() + within;
         loop {
@@ -124,7 +124,7 @@ impl Process {
     /// Waits until the process exits. Does not send it a signal.
     ///
     /// # Errors
-    /// If the process is still running after `within`. It is not stopped.
+    /// If the process is still running after `within`. The process is left running.
     pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
         let deadline = Instant::now() + within;
         loop {
@@ -166,8 +166,8 @@ impl Process {
     /// # Errors
     /// If the operating system refuses.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
-        // Never signal a child that has been reaped: its id may belong to another process by now. A child that has
-        // exited keeps its id until it is reaped.
+        // Never signal a child that has been reaped, because its PID may have been reused. An exited child keeps its
+        // PID until it is reaped.
         if self.ended()?.is_some() {
             return Ok(());
         }
@@ -193,7 +193,7 @@ pub fn four_letter_word(address: SocketAddr, word: &str) -> Result<String> {
     four_letter_word_within(address, word, Duration::from_secs(5))
 }
 
-/// Like [`four_letter_word`], but with a time limit of `limit` for each of connecting, sending and receiving.
+/// Like [`four_letter_word`], but with a timeout of `limit`, applied separately to connecting, sending and receiving.
 ///
 /// # Errors
 /// If the server cannot be reached, or does not respond in time.

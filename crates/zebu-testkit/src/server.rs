@@ -19,7 +19,7 @@ use crate::zebu;
 /// Time limit for starting a server. On a loaded machine with two cores, a JVM took 5 seconds to start. The limit is
 /// much longer, because the server may also have to load a large data set.
 const READY_WITHIN: Duration = Duration::from_secs(60);
-/// Time limit for a graceful stop. A server that takes longer to close its sockets and files is assumed to hang.
+/// Timeout for a graceful stop. A server that takes longer to close its sockets and files is assumed to be hung.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 /// The server implementation.
@@ -114,7 +114,7 @@ pub struct Server {
 impl Server {
     /// Starts a server in `dir` and waits until it serves clients.
     ///
-    /// In `dir`, the server uses the data directory `data`, which may contain data of an earlier server. `zoo.cfg` is
+    /// The server's data directory is `data` inside `dir`, and may contain data from an earlier server. `zoo.cfg` is
     /// overwritten. The log file is named after the server implementation.
     ///
     /// # Errors
@@ -126,8 +126,8 @@ impl Server {
         Ok(server)
     }
 
-    /// Like [`Server::start`], but returns without waiting. Use it to time a start, or if the start is expected to
-    /// fail.
+    /// Like [`Server::start`], but returns without waiting. Use this to measure startup time, or when startup is
+    /// expected to fail.
     ///
     /// # Errors
     /// If the server implementation is not installed or cannot be started.

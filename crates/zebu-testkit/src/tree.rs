@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use crate::client::{Acl, Answer, Op, Session, Stat};
 
-/// Session timeout. The session cannot expire while the tree is read, because requests follow each other without
-/// pauses.
+/// Session timeout. The session cannot expire while the tree is being read, because requests are sent back to back.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Time limit for a reply. An idle server replies much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The node that contains the server list. Until the list first changes, its Stat contains the start time of the server
-/// that replies. The Stat can therefore differ between servers.
+/// The node that holds the server list. Until the list first changes, the node's Stat contains each server's own start
+/// time, so it can differ between servers.
 const CONFIG: &str = "/zookeeper/config";
 
 /// A node as seen by a client.
@@ -75,8 +74,8 @@ pub fn read(address: SocketAddr) -> io::Result<Tree> {
     Ok(tree)
 }
 
-/// Compares the trees of several servers. Returns the first differences, one per line, or nothing if all trees are
-/// equal.
+/// Compares the trees of several servers. Returns the first few differences, one per line, or an empty list if all
+/// trees are equal.
 ///
 /// # Errors
 /// If a server does not reply.
@@ -93,7 +92,7 @@ pub fn of_all(addresses: &[SocketAddr]) -> io::Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Compares two trees. Returns the first differences, one per line, or nothing if the trees are equal.
+/// Compares two trees. Returns the first few differences, one per line, or an empty list if the trees are equal.
 pub fn differences(one: &Tree, other: &Tree) -> Vec<String> {
     const SHOWN: usize = 5;
     let mut lines = Vec::new();

@@ -27,7 +27,7 @@ impl Workspace {
         &self.root
     }
 
-    /// Returns Cargo's target folder. Test runs install and write files only below it.
+    /// Returns Cargo's target folder. Test runs install and write files only inside it.
     pub fn target(&self) -> &Path {
         &self.target
     }
@@ -37,8 +37,7 @@ impl Workspace {
         self.target.join("release/zebu")
     }
 
-    /// Returns the folder for the programs that an interop suite installs and for its results, for example
-    /// `target/interop/venv`.
+    /// Returns the folder for an interop suite's installed programs and results, for example `target/interop/venv`.
     pub fn interop_target(&self, name: &str) -> PathBuf {
         self.target.join("interop").join(name)
     }

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 
 use crate::workspace::Workspace;
 
-/// Returns the command that runs `zebu serve` of the release build. The caller appends the configuration file.
+/// Returns a command that runs `zebu serve` from the release build. The caller appends the configuration file.
 ///
 /// # Errors
 /// If there is no release build.

@@ -1,4 +1,4 @@
-//! The TLS configuration that all connections to one kind of port share: key, trusted certificates and rules.
+//! The TLS configuration shared by all connections to one kind of port: key, trusted certificates and rules.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,14 +27,14 @@ use crate::{
     Validity,
 };
 
-/// Maximum number of servers for which a certificate with the wrong name is logged.
+/// Maximum number of servers for which a certificate name mismatch is logged.
 const MISNAMED_MAX: usize = 256;
-/// Time between two runs of the tasks in [`TlsContext::maintain`].
+/// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
-/// Time between two warnings that a certificate expires soon.
+/// Interval between warnings that a certificate is about to expire.
 const REPORT: Duration = Duration::from_secs(24 * 3600);
 
-/// Purpose of a context. It determines which files are required.
+/// What a context is used for, which determines the files it requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
     /// Accepts connections.
@@ -47,28 +47,28 @@ pub enum Use {
 
 /// Keys, trusted certificates and rules for TLS connections.
 ///
-/// If files have changed, they are read again before the next handshake. The key and the trusted certificates are
-/// replaced together, and only if all files are valid. Existing connections stay open.
+/// Changed files are reloaded before the next handshake. The key and the trusted certificates are replaced together,
+/// and only if all files are valid. Existing connections stay open.
 pub struct TlsContext {
     settings: TlsSettings,
     purpose: Use,
-    /// Distribution points of revocation lists. `None` if the lists are in a file, or not used.
+    /// Distribution points for revocation lists. `None` if the lists come from a file or are not used.
     points: Option<Arc<Points>>,
     configs: RwLock<Arc<Configs>>,
-    /// Servers for which a certificate with the wrong name has already been logged.
+    /// Servers for which a certificate name mismatch has already been logged.
     misnamed: Mutex<BTreeSet<Vec<String>>>,
-    /// Sizes, times and inodes of the key and certificate files when they were last read, even if the files were
+    /// Sizes, timestamps and inodes of the key and certificate files as of the last read, even if the files were
     /// invalid.
     files: Mutex<Vec<Option<FileState>>>,
 }
 
-/// TLS configurations that were built from the same version of the key and certificate files.
+/// TLS configurations built from one version of the key and certificate files.
 struct Configs {
     trust: Option<Arc<Trust>>,
     accept: Option<Arc<ServerConfig>>,
     connect: Option<(ClientConfig, Arc<Trust>)>,
-    /// The period in which all of this side's certificates are valid, and the path of the file that contains them.
-    /// `None` if this side has no certificate.
+    /// The period during which all local certificates are valid, and the path of their file. `None` if there is no
+    /// local certificate.
     validity: Option<(Validity, PathBuf)>,
 }
 
@@ -81,7 +81,7 @@ impl fmt::Debug for TlsContext {
 }
 
 impl TlsContext {
-    /// Creates a context from the key and certificate files that the settings name.
+    /// Creates a context from the key and certificate files named in the settings.
     ///
     /// # Errors
     /// If a file is missing or invalid, or the settings leave no supported protocol version or cipher suite.
@@ -99,8 +99,8 @@ impl TlsContext {
         })
     }
 
-    /// Downloads the revocation lists whose URLs are in this side's certificates or in the trust store. Call this once
-    /// before the port opens. Takes a few seconds if a web server does not reply.
+    /// Downloads the revocation lists referenced by the local certificates or the trust store. Call this once before
+    /// opening the port. Takes a few seconds if a web server does not respond.
     pub fn fetch_lists(&self) {
         if let Some(points) = &self.points {
             points.fetch_first();
@@ -113,7 +113,7 @@ impl TlsContext {
         &self.settings
     }
 
-    /// Performs the TLS handshake on an accepted connection. The caller has to set a time limit.
+    /// Performs the TLS handshake on an accepted connection. The caller must apply a timeout.
     ///
     /// Returns the connection, and the peer's certificate if there is one. This certificate is trusted, but its names
     /// have not been checked (see [`PeerCertificate::check_names`]).
@@ -127,8 +127,8 @@ impl TlsContext {
         self.accept_or_return(stream).await.map_err(|(error, _)| error)
     }
 
-    /// Like [`TlsContext::accept`], but returns the stream together with an error. The caller should read from the
-    /// stream before closing it. If a stream with unread bytes is closed, the peer may lose the alert.
+    /// Like [`TlsContext::accept`], but on failure returns the stream along with the error. The caller should drain the
+    /// stream before closing it, because closing with unread bytes may cause the peer to lose the alert.
     ///
     /// # Errors
     /// The same as for [`TlsContext::accept`].
@@ -145,8 +145,8 @@ impl TlsContext {
         if let Some(trust) = &configs.trust {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             if let Err(error) = trust.confirm(certificates, Role::Client).await {
-                // After the handshake, the library cannot send an alert with the reason. It can only announce that the
-                // connection is closed.
+                // Once the handshake is complete, the library can no longer send an alert giving the reason. It can
+                // only signal that the connection is closing.
                 let _ = stream.shutdown().await;
                 return Err((TlsError::Handshake(error), stream.into_inner().0));
             }
@@ -155,8 +155,8 @@ impl TlsContext {
         Ok((TlsStream::Server(stream), certificate))
     }
 
-    /// Performs the TLS handshake on a connection to a server with these names and addresses. If the settings require
-    /// it, the certificate must be for one of them. The caller has to set a time limit.
+    /// Performs the TLS handshake with a server. `names` lists the server's host names and addresses; if the settings
+    /// require it, the certificate must match one of them. The caller must apply a timeout.
     ///
     /// # Errors
     /// If the peer does not speak TLS, is not trusted, or has a certificate for another name.
@@ -178,8 +178,8 @@ impl TlsContext {
         Ok((TlsStream::Client(stream), certificate))
     }
 
-    /// Like [`TlsContext::connect`], but for a blocking socket, on which the caller has to set a timeout. Returns the
-    /// TLS state, which encrypts and decrypts all further data on this connection.
+    /// Like [`TlsContext::connect`], but for a blocking socket. The caller must set a timeout on the socket. Returns
+    /// the TLS state, which encrypts and decrypts all further data on the connection.
     ///
     /// # Errors
     /// The same as for [`TlsContext::connect`].
@@ -215,8 +215,8 @@ impl TlsContext {
             is_required: true,
             names: are_names_compared.then(|| names.to_vec()),
         }));
-        // TLS sends the server's name only if it is a host name, not an address. The library requires a value in any
-        // case, so use a dummy address if there is no host name.
+        // TLS sends the server name only if it is a host name rather than an address. The library always requires a
+        // value, so fall back to a dummy address if there is no host name.
         let name = names
             .iter()
             .filter_map(|name| ServerName::try_from(name.clone()).ok())
@@ -225,8 +225,7 @@ impl TlsContext {
         Ok((Arc::new(config), name))
     }
 
-    /// Returns the certificate that the server presented. Logs a warning if the certificate is accepted although it was
-    /// issued for another name.
+    /// Returns the server's certificate. Logs a warning if the certificate is accepted despite a name mismatch.
     fn certificate_of_server(
         &self,
         connection: &rustls::CommonState,
@@ -239,9 +238,8 @@ impl TlsContext {
         Ok(certificate)
     }
 
-    /// Returns the number of seconds until the first of this side's certificates expires. Certificates of authorities
-    /// in the key store count too. The result is negative if a certificate has already expired, and `None` if this side
-    /// has no certificate.
+    /// Returns the number of seconds until the earliest expiry of any local certificate, including CA certificates in
+    /// the key store. Negative if a certificate has already expired, and `None` if there is no local certificate.
     #[must_use]
     pub fn seconds_until_expiry(&self, now: SystemTime) -> Option<i64> {
         let configs = self.configs.read();
@@ -253,9 +251,8 @@ impl TlsContext {
         })
     }
 
-    /// Runs the tasks that must not wait for the next handshake: reads replaced files, downloads revocation lists, and
-    /// logs a daily warning if one of this side's certificates expires within 30 days. Runs until the future is
-    /// dropped.
+    /// Runs the tasks that cannot wait for the next handshake: reloading changed files, downloading revocation lists,
+    /// and warning daily if a local certificate expires within 30 days. Runs until the future is dropped.
     pub async fn maintain(&self) {
         let mut minutes = interval(MAINTENANCE);
         let mut reported = Instant::now();
@@ -291,7 +288,7 @@ impl TlsContext {
         self.configs.read().clone()
     }
 
-    /// Logs a warning if a server's certificate was issued for another name, but only once per server.
+    /// Logs a warning, once per server, if the server's certificate was issued for a different name.
     fn log_name(&self, certificate: &PeerCertificate, names: &[String]) {
         let Err(error) = certificate.check_names(names, Mismatch::Refused) else {
             return;
@@ -362,7 +359,7 @@ impl Configs {
 }
 
 impl Configs {
-    /// Logs a warning or an error if one of this side's certificates expires soon or is not valid.
+    /// Logs a warning or an error if a local certificate is about to expire or is not currently valid.
     fn report_lifetime(&self) {
         let Some((validity, store)) = &self.validity else {
             return;
@@ -405,8 +402,8 @@ fn accepting(
         (ClientAuth::Need, None) => return Err(TlsError::NoTrustStore),
     };
     let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-    // Do not resume sessions: a resumed session would skip the check of the client's certificate, and could remain
-    // valid although the trusted certificates have changed.
+    // Disable session resumption. A resumed session would skip client certificate verification, and could stay valid
+    // after the trusted certificates change.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     config.ignore_client_order = settings.cipher_suites.is_some();
@@ -441,8 +438,8 @@ fn certified_key(file: &StoreFile, offer: &Offer) -> Result<Arc<CertifiedKey>, T
     Ok(Arc::new(CertifiedKey::new(material.chain, key)))
 }
 
-/// Logs a warning if the key store contains several private keys, because only one of them is used. Also logs a warning
-/// if a password is set although the key is not encrypted, which Java ZooKeeper refuses.
+/// Logs a warning if the key store contains several private keys, because only one is used. Also warns if a password is
+/// set for an unencrypted key, which Java ZooKeeper would reject.
 fn report(file: &StoreFile, material: &KeyMaterial) {
     if !material.unused.is_empty() {
         let (store, key, unused) = (file.path.display(), &material.name, material.unused.join(", "));
@@ -476,8 +473,8 @@ fn peer_certificate(connection: &rustls::CommonState) -> Option<PeerCertificate>
     Some(PeerCertificate::new(certificate.clone().into_owned()))
 }
 
-/// Metadata of a file, which changes if the file is modified. It also changes if a symbolic link is redirected to
-/// another file, as in mounted Kubernetes secrets.
+/// File metadata used to detect changes. It also detects a symbolic link being repointed to another file, as happens
+/// with mounted Kubernetes secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct FileState {
     device: u64,

@@ -1,4 +1,4 @@
-//! Detects TLS by the first bytes of a connection, for ports that accept both TLS and plain text.
+//! Detects TLS from the first bytes of a connection, for ports that accept both TLS and plain text.
 
 /// Length of the header of a TLS record.
 const HEADER_BYTES: usize = 5;

@@ -30,7 +30,7 @@ pub enum TlsError {
     /// The settings cannot be used, for example because they leave no supported protocol version or cipher suite.
     #[error("{0}")]
     Unusable(String),
-    /// The peer does not speak TLS as required, or is not trusted.
+    /// The peer does not speak TLS as configured, or is not trusted.
     #[error("{}", describe(.0))]
     Handshake(#[source] io::Error),
     /// The peer's certificate cannot be read.
@@ -44,7 +44,7 @@ pub enum TlsError {
     },
 }
 
-/// Describes why a handshake failed. If the cause is a detail of the protocol, keeps the library's message.
+/// Describes why a handshake failed. Low-level protocol errors keep the library's message.
 fn describe(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
         return match error.kind() {
@@ -66,7 +66,8 @@ fn describe(error: &io::Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the other side requires a certificate, and none was sent".to_owned()
         }
-        // Java sends this alert if it requires a certificate and received none, Go if it does not trust the certificate.
+        // Java sends this alert if it required a certificate and received none. Go sends it if it does not trust the
+        // certificate.
         Error::AlertReceived(AlertDescription::BadCertificate) => {
             "the other side received no certificate from this side, or one that it does not accept".to_owned()
         }

@@ -1,4 +1,4 @@
-//! Key stores, certificates and TLS connections, as ZooKeeper's settings describe them.
+//! Key stores, certificates and TLS connections, configured through ZooKeeper's settings.
 //!
 //! Start reading at [`TlsContext`].
 

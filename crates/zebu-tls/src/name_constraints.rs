@@ -1,7 +1,7 @@
-//! Checks the names in a certificate against the name constraints of the authorities above it.
+//! Checks the names in a certificate against the name constraints of the CAs above it in the chain.
 //!
-//! The TLS library refuses every constraint on distinguished names, which many companies put into the certificates of
-//! their authorities. A constraint that this module cannot evaluate is treated as violated.
+//! The TLS library rejects all constraints on distinguished names, but many corporate CA certificates have them. A
+//! constraint that this module cannot evaluate is treated as violated.
 //!
 //! Source: RFC 5280, section 4.2.1.10; `sun.security.x509.NameConstraintsExtension` in the JDK.
 
@@ -11,17 +11,17 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_EXT_NAME_CONSTRAINTS};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-/// The names that the owner of an authority may and may not certify. An authority may certify any name of a type for
-/// which `permitted` has no entry.
+/// The names that a CA may and may not certify. If `permitted` has no entry for a name type, it does not restrict names
+/// of that type.
 struct Constraints<'a> {
     permitted: Vec<GeneralName<'a>>,
     excluded: Vec<GeneralName<'a>>,
 }
 
-/// Position of a name in relation to a constraint.
+/// How a name relates to a constraint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// The constraint is about names of another type.
+    /// The constraint applies to a different type of name.
     OtherType,
     Inside,
     Outside,
@@ -42,8 +42,8 @@ pub(crate) fn permit(issuer: &X509Certificate<'_>, certificate: &X509Certificate
     }
 }
 
-/// Returns all names in a certificate: its subject, its alternative names and, if there are none of these, the mail
-/// addresses in its subject. Returns `None` if the alternative names cannot be read.
+/// Returns all names in a certificate: its subject, plus its alternative names or, if it has none, the email addresses
+/// in its subject. Returns `None` if the alternative names cannot be parsed.
 fn names<'a>(certificate: &'a X509Certificate<'a>) -> Option<Vec<GeneralName<'a>>> {
     let subject = certificate.subject();
     let mut names = Vec::new();
@@ -63,7 +63,7 @@ fn names<'a>(certificate: &'a X509Certificate<'a>) -> Option<Vec<GeneralName<'a>
 }
 
 impl<'a> Constraints<'a> {
-    /// Parses the value of the extension. Returns `None` if it has a part that this module does not know.
+    /// Parses the value of the name constraints extension. Returns `None` if it contains an unknown element.
     fn parse(value: &'a [u8]) -> Option<Self> {
         let (after, sequence) = Any::from_der(value).ok()?;
         let mut rest = sequence.data;
@@ -152,7 +152,7 @@ fn is_below(name: &X509Name<'_>, tree: &X509Name<'_>) -> Option<bool> {
     Some(true)
 }
 
-/// Compares two values. Ignores the type of the strings, the case of letters, and the number of blanks.
+/// Compares two attribute values, ignoring string type, letter case and the number of spaces.
 fn is_same_value(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<'_>) -> Option<bool> {
     let (one, other) = (one.attr_value(), other.attr_value());
     if one.tag() == other.tag() && one.data == other.data {
@@ -175,12 +175,13 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
         None => false,
     };
-    // A name such as `*.example.com` covers `a.example.com` as well as names outside that domain.
+    // A wildcard such as `*.example.com` matches both `a.example.com` and names outside `a.example.com`.
     let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }
 
-/// Returns whether a mail address matches `tree`, which is a complete address, a host or, with a leading dot, a domain.
+/// Returns whether an email address matches `tree`, which is a full address, a host, or a domain (marked by a leading
+/// dot).
 fn is_address_in(address: &str, tree: &str) -> Option<bool> {
     let (_, host) = address.rsplit_once('@')?;
     Some(match tree {
@@ -216,8 +217,8 @@ mod tests {
         name
     }
 
-    /// Returns whether an authority with these constraints permits a certificate with the subject `O=organization,
-    /// CN=a` and the alternative names `names`.
+    /// Returns whether a CA with these constraints permits a certificate with the subject `O=organization, CN=a` and
+    /// the alternative names in `names`.
     fn permits(
         permitted: Vec<GeneralSubtree>,
         excluded: Vec<GeneralSubtree>,

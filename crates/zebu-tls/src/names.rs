@@ -1,8 +1,8 @@
 //! Formats the subject of a certificate as text.
 //!
-//! This text is the id of a client in the scheme `x509`. ACLs contain it, so it must be exactly the text that Java
-//! produces: the result of `X500Principal.getName()` (`X509AuthenticationProvider.getClientId`). Other programs format
-//! the same subject differently.
+//! The formatted subject is the client's id in the `x509` scheme. It is stored in ACLs, so it must exactly match the
+//! output of Java's `X500Principal.getName()` (`X509AuthenticationProvider.getClientId`). Other programs format the
+//! same subject differently.
 
 use std::fmt::Write as _;
 
@@ -10,8 +10,7 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag, ToDer as _};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// Object identifiers and keywords of the attributes that have a keyword. All other attributes are written with their
-/// object identifier.
+/// Maps attribute object identifiers to their keywords. Attributes not listed here are written by object identifier.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -108,7 +107,7 @@ fn decoded(value: &Any<'_>) -> Option<String> {
     text.then(|| String::from_utf8_lossy(value.data).into_owned())
 }
 
-/// Escapes special characters with a backslash, and also spaces and carriage returns at the start and end.
+/// Backslash-escapes special characters, as well as leading and trailing spaces and carriage returns.
 fn write_escaped(text: &mut String, value: &str) {
     let is_blank = |character: char| matches!(character, ' ' | '\r');
     let start = value.len() - value.trim_start_matches(is_blank).len();
@@ -134,8 +133,8 @@ mod tests {
         (0..digits.len()).step_by(2).map(byte).collect()
     }
 
-    /// The first file contains names in DER, with all string types, special characters, and attributes without a
-    /// keyword. The second file contains the text that JDK 17 produces for these names.
+    /// The first file contains DER-encoded names covering all string types, special characters, and attributes without
+    /// a keyword. The second contains JDK 17's output for those names.
     #[test]
     fn names_are_spelled_as_in_java() {
         let names = include_str!("../testdata/subjects.txt").lines();

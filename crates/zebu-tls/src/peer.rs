@@ -4,7 +4,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::{InvalidCertificate, subject_name};
 
-/// The certificate with which a client or server has identified itself.
+/// The certificate that a client or server presented to identify itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerCertificate(CertificateDer<'static>);
 
@@ -13,7 +13,7 @@ impl PeerCertificate {
         Self(der)
     }
 
-    /// Returns the subject of the certificate, which is the owner's id in ACLs of the scheme `x509`.
+    /// Returns the certificate's subject, which is the owner's id in `x509` ACLs.
     ///
     /// # Errors
     /// The same as for [`subject_name`].

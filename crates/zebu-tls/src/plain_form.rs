@@ -1,9 +1,9 @@
 //! Checks certificates that Java accepts but the TLS library refuses.
 //!
-//! Certificates made by hand often have no extensions at all (`openssl x509 -req` without an extension file), or are
-//! marked as authorities although they belong to a client (`openssl req -x509`). The authorities of companies often
-//! have critical extensions about policies, constraints on distinguished names, or an extended key usage that is not
-//! that of the certificates below them. Ensembles that use such certificates must continue to work.
+//! Hand-made certificates often have no extensions at all (`openssl x509 -req` without an extension file), or are
+//! marked as CAs even though they belong to a client (`openssl req -x509`). Corporate CAs often have critical policy
+//! extensions, constraints on distinguished names, or an extended key usage that differs from that of the certificates
+//! they issue. Ensembles that use such certificates must continue to work.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -24,11 +24,11 @@ use x509_parser::x509::X509Version;
 use crate::name_constraints;
 use crate::trust::Role;
 
-/// Maximum number of a peer's intermediate certificates that are used. Limits the work that a peer can cause.
+/// Maximum number of intermediate certificates to consider from a peer. Bounds the work that a peer can cause.
 const INTERMEDIATES_MAX: usize = 8;
 
-/// Extensions that [`check`] evaluates. A certificate with another critical extension is not accepted. Policies have no
-/// effect unless an authority requires them: see [`needs_policy`].
+/// Extensions that [`check`] evaluates. A certificate with any other critical extension is rejected. Policies have no
+/// effect unless a CA requires them: see [`needs_policy`].
 const KNOWN: [Oid<'static>; 8] = [
     OID_X509_EXT_BASIC_CONSTRAINTS,
     OID_X509_EXT_KEY_USAGE,
@@ -47,14 +47,13 @@ pub(crate) enum Flaw {
     Unsuitable,
     Expired,
     NotValidYet,
-    /// No authority in the trust store has issued the certificate.
+    /// The certificate was not issued by any CA in the trust store.
     UnknownIssuer,
 }
 
-/// Checks a certificate that the TLS library refuses. The certificate is valid nevertheless if a trusted authority has
-/// issued it, directly or through intermediate certificates that the peer has sent. If the library has refused an
-/// extension that this module evaluates, set `is_ordinary`. Otherwise, only certificates with an unusual form are
-/// accepted.
+/// Rechecks a certificate that the TLS library rejected. The certificate is still valid if it was issued by a trusted
+/// CA, directly or through intermediates sent by the peer. Set `is_ordinary` if the library rejected an extension that
+/// this module evaluates. Without that flag, only certificates of an unusual form are accepted.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -79,8 +78,8 @@ pub(crate) fn check(
     let mut intermediates = parsed(&intermediates[..intermediates.len().min(INTERMEDIATES_MAX)]);
     intermediates
         .retain(|issuer| check_dates(issuer, now).is_ok() && is_signed_well(issuer) && may_issue_below(issuer));
-    // Chains for whose top certificate no issuer has been found yet. The search finds the shortest chain to each
-    // intermediate certificate first, so it uses each of these certificates only once.
+    // Partial chains that still need an issuer for their top certificate. The search reaches each intermediate by the
+    // shortest chain first, so it visits each one only once.
     let mut open = VecDeque::from([Rc::new(Chain {
         certificate,
         below: None,
@@ -127,8 +126,8 @@ impl<'a> Chain<'a> {
     }
 }
 
-/// Returns whether an authority requires that the certificates below it have common policies. Such a chain is not
-/// accepted, because this module does not compare policies.
+/// Returns whether a CA in the chain requires the certificates below it to share a policy. Such a chain is rejected,
+/// because this module does not compare policies.
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
@@ -185,15 +184,15 @@ fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool)
         && permits(certificate, role)
 }
 
-/// Returns whether the key of a certificate may sign the messages of a handshake.
+/// Returns whether a certificate's key may sign handshake messages.
 fn may_sign_messages(certificate: &X509Certificate<'_>) -> bool {
     certificate
         .key_usage()
         .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.digital_signature()))
 }
 
-/// Returns whether the key usage of a certificate permits its owner to be the client of a TLS connection. The library
-/// does not check the key usage.
+/// Returns whether a certificate's key usage allows it to be used by a TLS client. The library does not check key
+/// usage.
 ///
 /// Source: `sun.security.validator.EndEntityChecker.checkTLSClient` in the JDK.
 pub(crate) fn may_be_client(certificate: &CertificateDer<'_>) -> bool {
@@ -202,8 +201,8 @@ pub(crate) fn may_be_client(certificate: &CertificateDer<'_>) -> bool {
     parsed.map_or(true, |(_, certificate)| may_sign_messages(&certificate))
 }
 
-/// Returns whether the owner of an intermediate certificate may issue certificates. Its extended key usage does not
-/// matter: as in Java, only that of the peer's own certificate is checked.
+/// Returns whether an intermediate certificate may issue other certificates. Its extended key usage is ignored: as in
+/// Java, that extension is checked only on the peer's own certificate.
 ///
 /// Source: `sun.security.validator.EndEntityChecker` in the JDK.
 fn may_issue_below(certificate: &X509Certificate<'_>) -> bool {
@@ -274,8 +273,8 @@ pub(crate) struct PublicKey {
     pub(crate) bits: Vec<u8>,
 }
 
-/// Returns the public key of a certificate that the library cannot read: one of X.509 version 1, or with a critical
-/// extension about policies. Returns `None` for all other certificates.
+/// Returns the public key of a certificate that the library cannot parse because it is X.509 version 1 or has a
+/// critical policy extension. Returns `None` for all other certificates.
 pub(crate) fn key_of_unreadable(certificate: &CertificateDer<'_>) -> Option<PublicKey> {
     if EndEntityCert::try_from(certificate).is_ok() {
         return None;
@@ -301,7 +300,7 @@ mod tests {
     use super::*;
     use crate::{host_names, subject_name};
 
-    /// The server reads a client's certificate before it trusts the client, so a panic would let anyone stop the
+    /// The server parses a client's certificate before authenticating the client, so a panic would let anyone crash the
     /// server.
     #[test]
     fn damaged_certificates_are_read_without_panic() {

@@ -11,10 +11,10 @@ pub use real::RealDisk;
 /// Size of a sector in bytes. A disk writes each sector entirely or not at all.
 pub const SECTOR_BYTES: u64 = 512;
 
-/// A disk, which is either real or simulated with faults.
+/// A real disk, or a simulated one with fault injection.
 ///
-/// A file's contents are durable only after the file was synced ([`DiskFile::sync_data`], [`DiskFile::sync_all`]). A
-/// name that was created, renamed or removed is durable only after its directory was synced ([`Disk::sync_dir`]).
+/// A file's contents are durable only once the file is synced ([`DiskFile::sync_data`], [`DiskFile::sync_all`]).
+/// Creating, renaming or removing a file is durable only once its directory is synced ([`Disk::sync_dir`]).
 pub trait Disk: Debug + Send + Sync {
     /// Opens an existing file for reading.
     ///
@@ -64,14 +64,14 @@ pub trait Disk: Debug + Send + Sync {
     /// Any error from the operating system.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable, if the file system supports syncing directories.
+    /// Makes a directory's entries durable, if the file system supports syncing directories.
     ///
     /// # Errors
     /// Any error from the operating system.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Locks the file `path`, and creates it if it is missing. The lock is held until the returned value is dropped or
-    /// the process ends.
+    /// Locks the file at `path`, creating it if necessary. The lock is held until the returned value is dropped or the
+    /// process exits.
     ///
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if another process, or another store in this process, holds the lock.
@@ -90,8 +90,8 @@ pub trait DiskFile: Debug + Send {
     /// Any error from the operating system.
     fn len(&self) -> io::Result<u64>;
 
-    /// Reads bytes from `offset` into `buffer` and returns their number. It may be less than the buffer's length, and
-    /// is 0 only at the end of the file.
+    /// Reads into `buffer`, starting at `offset`, and returns the number of bytes read. The read may be short, but
+    /// returns 0 only at the end of the file.
     ///
     /// # Errors
     /// Any error from the operating system.
@@ -132,13 +132,13 @@ pub trait DiskFile: Debug + Send {
 
 /// A lock that is released on drop.
 pub trait DiskLock: Debug + Send + Sync {
-    /// Returns whether the lock excludes other processes. It does not if the file system does not support locks.
+    /// Returns whether the lock excludes other processes. False if the file system does not support locks.
     fn is_exclusive(&self) -> bool {
         true
     }
 }
 
-/// Returns whether an operation failed because the disk has no free space or inode, or none that this user may use.
+/// Returns whether an operation failed because the disk is out of space or inodes, at least for this user.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -30,8 +30,8 @@ impl DiskLock for RealLock {
     }
 }
 
-/// Returns whether `error` means that the file system cannot sync directories, like some network and user-space file
-/// systems. Java ZooKeeper never syncs directories, so zebu accepts these file systems too.
+/// Returns whether `error` means that the file system cannot sync directories, as is the case for some network and
+/// user-space file systems. Java ZooKeeper runs on them because it never syncs directories, so zebu accepts them too.
 fn has_no_directory_sync(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(
@@ -113,8 +113,8 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = match OpenOptions::new().create(true).truncate(false).write(true).open(path) {
-            // Another user has created the file, for example when the server was once started as root. A lock needs no
-            // write access.
+            // The file was created by another user, for example if the server was once run as root. Locking does not
+            // need write access.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path).map_err(|_| error)?,
             opened => opened?,
         };

@@ -33,13 +33,13 @@ pub(crate) enum FileEnd {
     /// record, or of the header if there is no record. `batch_start` is the start of the last batch, if the file has a
     /// flush mark.
     Clean { offset: u64, batch_start: Option<u64> },
-    /// The last record is incomplete and no complete record follows, because a crash interrupted a write.
+    /// A crash interrupted a write: the last record is incomplete, and no complete record follows it.
     Torn { offset: u64, problem: LogProblem },
 }
 
 impl FileEnd {
-    /// Reduces the offset by `bytes`, the number of bytes that were removed from the file before this offset. The start
-    /// of the last batch is then unknown.
+    /// Adjusts the offset after `bytes` bytes were removed from earlier in the file. The start of the last batch
+    /// becomes unknown.
     pub(crate) const fn after_removing(self, bytes: u64) -> Self {
         match self {
             Self::NoHeader => self,
@@ -62,9 +62,9 @@ pub(crate) struct ReadRules {
     pub(crate) record_bytes_max: usize,
     /// First transaction of the log file named in `zebu.newest-log`. That file is known to have flush marks.
     pub(crate) marked: Option<Zxid>,
-    /// Whether to skip a partial write in a file written by a Java server, if the next transaction in sequence follows
-    /// it. When a disk is full, Java ZooKeeper writes the part of its buffer that fits, and later appends the whole
-    /// buffer. Java ZooKeeper itself cannot read the resulting file ("Unreasonable length").
+    /// Whether to skip a partial write left by a Java server, provided the next transaction in sequence follows it.
+    /// When the disk is full, Java ZooKeeper writes as much of its buffer as fits, and later appends the whole buffer
+    /// again. Java ZooKeeper itself cannot read the resulting file ("Unreasonable length").
     pub(crate) rejoins: bool,
 }
 
@@ -96,7 +96,7 @@ pub(crate) struct LogFileReader {
     buffer_offset: u64,
     read: usize,
     last: Option<Zxid>,
-    /// The transaction before this file, according to its header.
+    /// The last transaction before this file, according to the file header.
     previous: Option<Zxid>,
     end: Option<FileEnd>,
     /// Partial writes that were skipped: see [`ReadRules::rejoins`].
@@ -109,7 +109,7 @@ enum Found {
         body_len: usize,
         zxid: Zxid,
     },
-    /// The file ends, or contains zeros where a record would start.
+    /// End of file, or zeros where a record should start.
     Nothing,
     /// The record is invalid. An intact record would occupy `whole` bytes.
     Broken {
@@ -151,11 +151,11 @@ impl LogFileReader {
         self.last
     }
 
-    /// Returns whether no transaction is missing between `before` and `next`. `next` is the last transaction that was
-    /// returned, and `before` is the one before it in the log.
+    /// Returns whether the log is known to have no gap between `before` and `next`. `next` is the transaction returned
+    /// most recently, and `before` is its predecessor in the log.
     ///
-    /// Within an epoch, the zxids prove this. Where the epoch changes, only the header of a log file that zebu wrote
-    /// can prove it.
+    /// Within an epoch, consecutive zxids prove that nothing is missing. Across an epoch change, the only proof is the
+    /// header of a log file written by zebu.
     pub(crate) fn is_gapless(&self, before: Zxid, next: Zxid) -> bool {
         let is_proven = |previous| next != self.log.first || previous == before;
         before.0.checked_add(1) == Some(next.0) || self.previous.is_some_and(is_proven)
@@ -280,7 +280,7 @@ impl LogFileReader {
         }
     }
 
-    /// Returns the end of the file if only zeros, or zeros and a flush mark, follow `offset`.
+    /// Returns a clean file end if `offset` is followed only by zeros and an optional flush mark.
     fn clean_end(&self, offset: u64) -> Result<Option<FileEnd>, StoreError> {
         let data_end = self.end_of_data(offset)?;
         let mark = self.mark_before(data_end)?;
@@ -321,9 +321,9 @@ impl LogFileReader {
     /// If the record was damaged after it was synced.
     fn judge(&mut self, offset: u64, whole: usize, problem: LogProblem) -> Result<FileEnd, StoreError> {
         let after = self.next_whole_record(offset)?.map(|(_, zxid)| zxid);
-        // An interrupted write cannot cause an impossible length or a record without a transaction. Unwritten sectors
-        // contain zeros, which can make a length smaller, but never negative or too large. A record with a correct
-        // checksum was written completely.
+        // An interrupted write cannot explain an impossible length: unwritten sectors contain zeros, which can make a
+        // length smaller, but never negative or too large. Nor can it explain a record without a transaction: a correct
+        // checksum means that the record was fully written.
         let impossible = matches!(problem, LogProblem::Length(_) | LogProblem::NoTransaction);
         if impossible || !self.never_flushed(offset, whole, after.is_some())? {
             return Err(self.damage(offset, problem, after));
@@ -356,14 +356,14 @@ impl LogFileReader {
         Ok(Mark::decode(&self.read_range(start, MARK_BYTES)?, start))
     }
 
-    /// Searches byte by byte after `offset` for the first complete record whose zxid is higher than that of the last
-    /// record read. Returns its offset and zxid.
+    /// Scans byte by byte after `offset` for the first complete record that is newer than the last one read. Returns
+    /// its offset and zxid.
     fn next_whole_record(&self, offset: u64) -> Result<Option<(u64, Zxid)>, StoreError> {
         let mut window = Vec::new();
         let mut start = offset + 1;
         while start < self.len {
-            // The window is twice as long as the step, so the checksum, length and zxid of every possible record fit
-            // into one window.
+            // The window is twice the step size, so a candidate record's checksum, length and zxid always fit within a
+            // single window.
             window.resize(2 * READ_BYTES, 0);
             let mut count = 0;
             while count < window.len() {
@@ -393,8 +393,7 @@ impl LogFileReader {
         Ok(None)
     }
 
-    /// Returns the length of the body if `bytes` look like the start of a record whose zxid is higher than that of the
-    /// last record read.
+    /// Returns the body length if `bytes` looks like the start of a record that is newer than the last one read.
     fn plausible(&self, bytes: &[u8]) -> Option<usize> {
         let head = bytes.first_chunk::<{ PREFIX_BYTES + BODY_BYTES_MIN }>()?;
         let (checksum, len) = prefix(head);
@@ -486,7 +485,7 @@ impl LogFileReader {
                 return Ok(end);
             };
             at = data;
-            // Allocate the buffer only when needed, and no more than the file has left. Usually, no data follows
+            // Allocate the buffer lazily, and no larger than the rest of the file. Usually there is no data after
             // `from`, so this line is not reached.
             let left = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
             chunk.resize(left.clamp(1, READ_BYTES), 0);

@@ -9,11 +9,11 @@
 //! Java ZooKeeper always writes the database id 0, and no server reads it. Zebu uses this field for the zxid of the
 //! last transaction before the file. The zxid is stored as its bitwise complement, so that the value is never 0.
 //!
-//! Zxids do not reveal transactions that are missing at the end of an epoch. A log may lack such transactions: a Java
-//! server that receives its leader's tree keeps its log, and later continues even the same file. The only other sign of
-//! the gap is the snapshot of that tree, and a purge may remove this snapshot. The zxid in the header proves that
-//! nothing is missing between two files, and its presence proves the same within the file, because [`super::LogWriter`]
-//! leaves no gaps.
+//! Zxids alone cannot reveal transactions missing at the end of an epoch. Such gaps do occur: a Java server that
+//! receives its leader's tree keeps its old log, and may even append to the same file. The only other evidence of the
+//! gap is the snapshot of that tree, which a purge may remove. The zxid in the header proves that nothing is missing
+//! between two files. It also shows that the file was written by [`super::LogWriter`], which leaves no gaps within a
+//! file.
 
 use zebu_proto::Zxid;
 

@@ -11,12 +11,12 @@ use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
 
-/// Maximum number of recent records whose positions are remembered, to recognise repeated records. Java ZooKeeper never
-/// repeats more than the records of one synchronization.
+/// How many recent record positions are kept for detecting duplicates. Java ZooKeeper never repeats more than one
+/// synchronization's worth of records.
 const REMEMBERED_RECORDS_MAX: usize = 65_536;
 
-/// Returns whether transaction `next` may follow `last` in a log. It must be the next one of the same epoch, or the
-/// first one of a later epoch.
+/// Returns whether transaction `next` may follow `last` in a log: it must be either the next in the same epoch or the
+/// first in a later epoch.
 ///
 /// Every request that gets a zxid is logged, even a failed one, so a gap within an epoch always means lost
 /// transactions. A standalone Java server has no epochs, so after 2^32 transactions its counter overflows into the next
@@ -64,7 +64,7 @@ pub struct LogIterator {
     skipped: Vec<(LogFile, Vec<Range<u64>>)>,
 }
 
-/// Position of a record that was read, so that a later record with the same zxid can be compared with it.
+/// Position of a previously read record, kept for comparison with a later record that has the same zxid.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     zxid: Zxid,
@@ -90,7 +90,7 @@ impl LogIterator {
         Self::over(disk, files, base, rules)
     }
 
-    /// Opens a single log file to read all its transactions, for tools.
+    /// Opens a single log file to read all its transactions. Meant for tools.
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -187,8 +187,8 @@ impl LogIterator {
         self.last
     }
 
-    /// Returns whether no transaction is missing between `before` and `next`, the last two transactions that this
-    /// iterator has returned. See [`LogFileReader::is_gapless`].
+    /// Returns whether the log is known to have no gap between `before` and `next`, the last two transactions returned
+    /// by this iterator. See [`LogFileReader::is_gapless`].
     pub(crate) fn is_gapless(&self, before: Zxid, next: Zxid) -> bool {
         self.current
             .as_ref()

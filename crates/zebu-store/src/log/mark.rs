@@ -15,9 +15,9 @@
 //! | int: Adler-32 of the two longs | 4 |
 //! | end mark, never zero | 1 |
 //!
-//! If the mark of the last batch is present, recovery refuses damage before that batch, and treats a gap inside the
-//! batch as the result of the crash. If a file that should have marks (`newest.rs`) has none, the mark itself was lost
-//! in the gap. Files of a Java server have no marks, so a gap in them is always refused.
+//! If the last batch has its mark, recovery fails on damage before that batch, but attributes a gap inside the batch to
+//! the crash. If a file should have a mark (`newest.rs`) but does not, the mark itself was lost in the gap. Files
+//! written by a Java server have no marks, so a gap in them is always an error.
 
 use super::END_MARK;
 use crate::disk::SECTOR_BYTES;
@@ -31,7 +31,7 @@ const MAGIC: [u8; 8] = *b"zebuMark";
 /// Contents of a flush mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// End of the last sync before the marked batch was written. All earlier bytes are durable.
+    /// Offset up to which the file was synced when the marked batch was written. All earlier bytes are durable.
     pub(super) batch_start: u64,
     /// End of the last record, which is also the start of the mark.
     pub(super) end: u64,
@@ -50,8 +50,8 @@ impl Mark {
         bytes
     }
 
-    /// Decodes a mark from the last [`MARK_BYTES`] bytes of a file's data, which begin at `offset`. Returns `None` if
-    /// there is no undamaged mark.
+    /// Decodes a mark from the last [`MARK_BYTES`] bytes of a file's data, starting at `offset`. Returns `None` if
+    /// there is no intact mark.
     pub(super) fn decode(bytes: &[u8], offset: u64) -> Option<Self> {
         let longs = bytes.get(ZEROS + 8..ZEROS + 24)?;
         let (batch_start, end) = longs.split_at(8);

@@ -1,12 +1,12 @@
-//! Two files that contain the name of the newest log file that zebu has created.
+//! Two marker files that name the newest log file created by zebu.
 //!
 //! | file | directory | content |
 //! |---|---|---|
 //! | `zebu.newest-log` | `dataLogDir` | name of the log file |
 //! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist |
 //!
-//! `zebu.newest-log` shows that the log file has flush marks (`mark.rs`). Early versions of zebu (format 1) also read
-//! `zebu.newest-log`, and accept nothing but the name.
+//! `zebu.newest-log` indicates that the log file has flush marks (`mark.rs`). It holds only the file name, because
+//! early versions of zebu (format 1) also read it and accept nothing else.
 //!
 //! `zebu.expected-log` shows that the log file must exist, because it contained acknowledged transactions. If the log
 //! file were deleted, nothing else on disk would show that these transactions are missing. `zebu.expected-log` is
@@ -14,10 +14,10 @@
 //! It does not contain the path of the log directory, so `dataLogDir` can be moved together with the logs. Zebu removes
 //! `zebu.expected-log` before it removes the log file itself.
 //!
-//! A Java server may remove the log file when its leader asks it to truncate transactions, and does not update
-//! `zebu.expected-log`. But the server accepts the leader's epoch first. `acceptedEpoch` then no longer matches the
-//! second line, so recovery ignores `zebu.expected-log`. Format 1 removes log files without a complete record, so
-//! `zebu.expected-log` is written only when the log file contains a complete record.
+//! A Java server may remove the log file when its leader asks it to truncate, without updating `zebu.expected-log`.
+//! However, it accepts the leader's epoch first, so `acceptedEpoch` no longer matches the marker's second line and
+//! recovery ignores the marker. Early versions of zebu (format 1) remove log files that have no complete record, so
+//! `zebu.expected-log` is not written until the log file has one.
 
 use std::path::Path;
 
@@ -41,7 +41,7 @@ pub(super) fn newest_marked(disk: &dyn Disk, dir: &Path) -> Result<Option<Zxid>,
     Ok(text.lines().next().and_then(layout::parse_log_name))
 }
 
-/// Reads a small text file. Returns an empty text if the file is missing or not UTF-8.
+/// Reads a small text file. Returns an empty string if the file is missing or not UTF-8.
 fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
     let read = |error| StoreError::io("read", path, error);
     if !disk.exists(path).map_err(read)? {
@@ -58,7 +58,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First transaction of the log file.
     first: Zxid,
-    /// The log file must exist while `acceptedEpoch` contains this value.
+    /// The log file is required only as long as `acceptedEpoch` has this value.
     accepted: Option<Epoch>,
 }
 
@@ -80,8 +80,8 @@ impl ExpectedLog {
 }
 
 impl Shared {
-    /// Records in `zebu.newest-log` that the log file with the first transaction `first` has flush marks. The log file
-    /// must already be durable.
+    /// Records in `zebu.newest-log` that the log file starting at `first` has flush marks. The log file must already be
+    /// durable.
     pub(super) fn note_newest_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_whole(
             &self.log_dir,
@@ -90,8 +90,8 @@ impl Shared {
         )
     }
 
-    /// Records in `zebu.expected-log` that the log file with the first transaction `first` must exist from now on. The
-    /// file's first transactions must already be durable.
+    /// Records in `zebu.expected-log` that the log file starting at `first` must exist from now on. The file's first
+    /// transactions must already be durable.
     pub(super) fn expect_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_expected(&mut self.expected_log(), first)
     }
@@ -106,8 +106,8 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Updates the second line of `zebu.expected-log` with the current `acceptedEpoch`. Call this once the server has
-    /// the history of the leader whose epoch it accepted. From then on, neither zebu nor a Java server truncates this
+    /// Writes the current `acceptedEpoch` to the second line of `zebu.expected-log`. Call this once the server has
+    /// received the history of that epoch's leader. From then on, neither zebu nor a Java server will truncate this
     /// log.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
@@ -124,7 +124,7 @@ impl Shared {
         let text = ExpectedLog { first, accepted }.to_text();
         match self.write_whole(&self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
             Ok(()) => *expected = Some(first),
-            // The disk for snapshots is full, but the log may be on another disk and can continue there. The previous
+            // The snapshot disk is full, but the log may be on a different disk, so keep logging. The previous
             // `zebu.expected-log` remains valid.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => {}
             Err(error) => return Err(error),
@@ -132,7 +132,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the first transaction of the log file that must exist according to `zebu.expected-log`.
+    /// Returns the first transaction of the log file named in `zebu.expected-log`.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {
@@ -142,8 +142,8 @@ impl Shared {
         Ok(is_true.then_some(note.first))
     }
 
-    /// Reads the epoch in `acceptedEpoch`. Returns `Some(None)` if the file does not exist. Returns `None` if the file
-    /// does not contain a number, because a standalone server tolerates an invalid file.
+    /// Reads the epoch in `acceptedEpoch`. Returns `Some(None)` if the file does not exist, and `None` if it does not
+    /// contain a number. The latter is not an error, because a standalone server tolerates an invalid file.
     fn accepted_epoch(&self) -> Result<Option<Option<Epoch>>, StoreError> {
         match self.read_epoch(EpochFile::Accepted) {
             Ok(accepted) => Ok(Some(accepted)),
@@ -155,9 +155,9 @@ impl Shared {
     /// Returns an error if the newest log file is missing and no snapshot contains its transactions, because
     /// acknowledged transactions are then lost. `base` is the zxid of the newest snapshot.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // Once a snapshot has begun, the log starts a new file at the first write that contains only later
-        // transactions. A snapshot therefore contains all transactions in the log files that were started before it,
-        // except perhaps the last few, which were being written when the snapshot began.
+        // After a snapshot begins, the log rolls over at the first write that contains only newer transactions. A
+        // snapshot therefore covers every log file started before it, except perhaps for the last few transactions,
+        // which were being written when the snapshot began.
         let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
         match self.noted_log()?.filter(|first| !is_replaced(first)) {
             None => Ok(()),

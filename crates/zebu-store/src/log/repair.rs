@@ -37,21 +37,20 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     cut().map_err(|error| StoreError::io("truncate", path, error))
 }
 
-/// If this process is allowed to read a log file but not to write to it, replaces the file with a writable copy. The
-/// file may have been created when the server was once started as root, or restored from a read-only backup. Java
-/// ZooKeeper does not need this, because it never writes to old log files.
+/// Replaces a read-only log file with a writable copy. The file may date from a time when the server ran as root, or
+/// come from a read-only backup. Java ZooKeeper does not need this, because it never writes to old log files.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.
 pub(crate) fn make_writable(disk: &dyn Disk, reader: &LogFileReader) -> Result<(), StoreError> {
     match disk.open_writable(&reader.log().path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => cut_out(disk, reader, &[]),
-        // The caller reports other errors when it writes to the file.
+        // Any other error is reported when the caller writes to the file.
         _ => Ok(()),
     }
 }
 
-/// Removes the byte ranges `parts` from a log file, by replacing the file with a copy without them.
+/// Removes the byte ranges `parts` from a log file by replacing it with a copy that omits them.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.
@@ -83,7 +82,7 @@ pub(crate) fn cut_out(disk: &dyn Disk, reader: &LogFileReader, parts: &[Range<u6
     disk.sync_dir(path.parent().unwrap_or(path)).map_err(rename)
 }
 
-/// Writes the last batch of a log file again, sets the file's length again, and syncs the file.
+/// Rewrites the last batch of a log file, sets the file length again, and syncs the file.
 ///
 /// After a failed sync, the operating system may have dropped modified pages although reads still return them. A second
 /// sync then succeeds without writing these pages, and the next power failure loses them. Only data that is written

@@ -1,20 +1,21 @@
-//! Decides where the log continues in a new file.
+//! Decides when the log rolls over to a new file.
 
 use zebu_proto::Zxid;
 
-/// The points at which the log must continue in a new file: one after each snapshot, so that old files can be deleted.
+/// The points at which the log must roll over to a new file. There is one after each snapshot, so that old files can be
+/// deleted.
 ///
-/// A server with a slow disk still has to log transactions that a snapshot already contains. They belong in the old
-/// file. If a new file began with one of them, the store would assume that the snapshot replaces the whole file, and
-/// would not notice at the next start if the file were missing.
+/// On a slow disk, the log can lag behind a snapshot. Transactions already in the snapshot must still go into the old
+/// log file. If a new file began with one of them, the store would assume that the snapshot covers that whole file, and
+/// would not notice at startup if the file were missing.
 #[derive(Debug, Default)]
 pub struct LogRolls {
-    /// The last transaction of each snapshot that the log has not passed yet.
+    /// The last transaction of each snapshot that is still ahead of the log.
     after: Vec<Zxid>,
 }
 
 impl LogRolls {
-    /// Records that a snapshot has begun whose last transaction is `last`.
+    /// Records the start of a snapshot that ends at transaction `last`.
     pub fn add_snapshot(&mut self, last: Zxid) {
         self.after.push(last);
     }

@@ -16,9 +16,8 @@ use crate::{DiskFile, StoreError, layout};
 const PREALLOC_MARGIN_BYTES: u64 = 4096;
 /// Size at which buffered records are written to the file. This bounds the memory used by a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-/// The log file is filled with zeros ahead of the records, in steps of this size. The write that reaches a new step
-/// also fills the rest of that step with zeros. Later writes to the same step do not change the file's metadata, so
-/// they are faster to sync.
+/// Step size for zero-filling the log file ahead of the records. The first write into a step zeroes the rest of that
+/// step. Later writes within the step do not change the file's metadata, so they sync faster.
 ///
 /// The table shows the median and the 99th percentile of the time per flush, in microseconds, for batches of 1 to 300
 /// records of 166 bytes. It was measured on ext4 in a virtual machine. The first row shows the method of Java
@@ -37,10 +36,10 @@ const ZERO_STEP_BYTES: u64 = 256 << 10;
 /// Appends transactions to the end of the log.
 ///
 /// [`LogWriter::append`] buffers transactions, and [`LogWriter::flush`] makes them durable with one write and one sync.
-/// After `flush` returns, [`crate::Store::recover`] finds all transactions appended before.
+/// Once `flush` returns, [`crate::Store::recover`] will find every transaction appended so far.
 ///
-/// The first error is final. The contents on disk are then unknown, and a second sync could succeed although the
-/// operating system has dropped the data. Every later call returns the same error, and the server must stop.
+/// Any error is fatal: the contents on disk are unknown, and a second sync could succeed even though the operating
+/// system has dropped the data. Every later call returns the same error, and the server must stop.
 #[derive(Debug)]
 pub struct LogWriter {
     store: Arc<Shared>,
@@ -167,7 +166,7 @@ impl LogWriter {
         Some((&open.path, open.position))
     }
 
-    /// The last transaction appended. Initially, the transaction after which this writer continues the log.
+    /// The last transaction appended or, initially, the one this writer continues from.
     #[must_use]
     pub const fn last_zxid(&self) -> Zxid {
         self.last

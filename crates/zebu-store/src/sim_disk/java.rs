@@ -1,8 +1,8 @@
 //! Simulates the start of a Java server on a simulated disk.
 //!
-//! A member of an ensemble may change from one implementation to the other at any restart, even after a crash.
-//! Therefore both implementations must always recover the same state from the same directory. This module applies the
-//! rules of Java ZooKeeper to a directory, independently of zebu's own recovery. It changes nothing on disk.
+//! An ensemble member may switch between zebu and Java ZooKeeper at any restart, even after a crash, so both must
+//! always recover the same state from the same directory. This module applies Java ZooKeeper's recovery rules to a
+//! directory, independently of zebu's own recovery. It changes nothing on disk.
 //!
 //! Source: `FileTxnSnapLog.restore`, `FileSnap.findNValidSnapshots`, `FileTxnLog.FileTxnIterator`,
 //! `Util.getZxidFromName`, `QuorumPeer.loadDataBase`.

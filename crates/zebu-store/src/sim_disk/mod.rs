@@ -1,4 +1,4 @@
-//! A simulated disk in memory with the faults of real disks. A seed determines all faults.
+//! An in-memory disk that simulates the faults of real disks. All faults are determined by a seed.
 //!
 //! The disk keeps two versions of every file: the current contents, which programs read, and the durable contents,
 //! which remain after a power failure. A sync makes the current contents durable. At a crash, any subset of the
@@ -22,7 +22,7 @@ use crate::{DirEntry, Disk, DiskFile, DiskLock};
 /// Size of a sector in bytes. A sector is written entirely or not at all.
 pub use crate::disk::SECTOR_BYTES;
 
-/// A simulated disk. All clones refer to the same disk, which continues to exist when the server that uses it stops.
+/// A simulated disk. All clones refer to the same disk, which outlives the server using it.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
@@ -34,8 +34,9 @@ pub enum Fault {
     /// The power fails during the operation, which may be partly complete. Every later call fails until
     /// [`SimDisk::restart`].
     Crash,
-    /// The operation fails with an input/output error. A write may be partly complete. A failed sync makes any part of
-    /// the data durable and discards the rest, so a later sync succeeds without writing it, as on Linux.
+    /// The operation fails with an I/O error. A write may be partly complete. A failed sync persists an arbitrary
+    /// subset of the data and discards the rest, so a later sync succeeds without writing the discarded data, as on
+    /// Linux.
     Error,
     /// The operation fails because the disk is full, and changes nothing.
     Full,
@@ -65,12 +66,12 @@ impl SimDisk {
         self.state().tear = tear;
     }
 
-    /// Makes one operation fail. `operation` is its number as counted by [`SimDisk::operations`].
+    /// Makes one operation fail. `operation` is its index, as counted by [`SimDisk::operations`].
     pub fn fail_at(&self, operation: u64, fault: Fault) {
         self.state().planned = Some((operation, fault));
     }
 
-    /// From now on, about one out of every `one_in` operations that change the disk fails at random. 0 disables these
+    /// From now on, randomly fails about one in `one_in` of the operations that modify the disk. 0 disables these
     /// failures.
     pub fn set_error_rate(&self, one_in: u64) {
         self.state().error_one_in = one_in;
@@ -106,8 +107,8 @@ impl SimDisk {
         self.state().used_bytes()
     }
 
-    /// Simulates a power failure, unless one has already occurred, and a restart. Some unsynced changes survive, locks
-    /// are released, and open files become invalid.
+    /// Simulates a restart after a power failure, first cutting the power if it is still on. Some unsynced changes
+    /// survive, locks are released, and open files become invalid.
     pub fn restart(&self) {
         self.state().restart();
     }

@@ -26,7 +26,7 @@ pub(super) struct State {
     pub(super) capacity: Option<u64>,
     pub(super) operations: u64,
     pub(super) crashed: bool,
-    /// Whether an operation has failed since the last restart of the server, other than through a crash.
+    /// Whether an operation has failed since the server last restarted. Crashes do not count.
     pub(super) failed: bool,
     random: Random,
     inodes: BTreeMap<u64, Inode>,
@@ -34,7 +34,7 @@ pub(super) struct State {
     /// Inode number of each path. All directories have the number [`DIRECTORY`].
     names: Names,
     durable_names: Names,
-    /// Created, renamed and removed file names that are not durable yet, because the directory was not synced. Oldest
+    /// File creations, renames and removals that are not yet durable because the directory has not been synced. Oldest
     /// first.
     name_changes: Vec<NameChange>,
     locks: BTreeSet<OsString>,
@@ -410,7 +410,7 @@ impl State {
         self.name_changes.push(change);
     }
 
-    /// Makes changes to file names durable, but only the first `count` of those for which `chosen` returns `true`.
+    /// Makes the first `count` name changes selected by `chosen` durable.
     fn keep_names(&mut self, mut count: u64, chosen: impl Fn(&NameChange) -> bool) {
         let mut left = Vec::new();
         for change in std::mem::take(&mut self.name_changes) {
@@ -480,8 +480,9 @@ impl Change {
         }
     }
 
-    /// Extends a write to whole sectors, because a disk writes only whole sectors. `data` is the file's contents after
-    /// the write. The write therefore also restores bytes that an earlier failed sync discarded.
+    /// Rounds a write out to sector boundaries, because a disk writes only whole sectors. As a side effect, this
+    /// restores bytes in those sectors that an earlier failed sync discarded. `data` is the file's contents after the
+    /// write.
     fn in_whole_sectors(self, data: &[u8]) -> Self {
         let Self::Write { offset, bytes } = self else {
             return self;

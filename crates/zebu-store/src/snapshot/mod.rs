@@ -1,8 +1,8 @@
 //! Snapshots. A snapshot is one file with the whole state at a zxid.
 //!
-//! [`zebu_proto::snapshot`] describes the layout. A seal consists of a checksum of all uncompressed bytes before it,
-//! and an end mark. The optional sections after the first seal have no tags, so the reader distinguishes them by
-//! length: a digest and its seal have 33 bytes, the last zxid and its seal have 21.
+//! [`zebu_proto::snapshot`] describes the layout. A seal is a checksum of all preceding uncompressed bytes, followed by
+//! an end mark. The optional sections after the first seal are untagged, so the reader identifies them by length: 33
+//! bytes for a digest and its seal, 21 for the last zxid and its seal.
 //!
 //! Source: `org.apache.zookeeper.server.persistence.FileSnap`, `SnapStream`.
 
@@ -29,7 +29,7 @@ const SEAL_BYTES: usize = 13;
 /// The digest of a tree at a zxid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotDigest {
-    /// The transaction after which the tree had this digest. It may be later than the one in the snapshot's name.
+    /// The transaction at which the digest was taken. May be later than the one in the snapshot's file name.
     pub zxid: Zxid,
     /// Version of the digest algorithm: see [`zebu_proto::txn::TxnDigest::VERSION`].
     pub version: i32,

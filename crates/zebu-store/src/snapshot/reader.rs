@@ -15,8 +15,8 @@ use crate::{Compression, Disk, SnapshotFile, SnapshotProblem, StoreError};
 
 /// Initial size of the buffer for uncompressed bytes. The buffer grows if a record is longer.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Maximum length of the optional sections at the end of a snapshot, after the first checksum. This includes room for a
-/// digest of version 1, which is a string.
+/// Maximum length of the optional sections that follow a snapshot's first checksum. Leaves room for a version 1 digest,
+/// which is a string.
 const SECTIONS_BYTES_MAX: usize = 1024;
 
 /// Contents of a loaded snapshot.
@@ -27,8 +27,8 @@ pub(crate) struct Loaded {
     pub(crate) sections: Sections,
 }
 
-/// Returns whether a file looks complete, by the same quick test as in Java ZooKeeper. Java ZooKeeper writes a snapshot
-/// under its final name, so an interrupted write leaves an incomplete file that must be ignored.
+/// Returns whether a file looks complete, using the same quick test as Java ZooKeeper. A Java server writes a snapshot
+/// directly under its final name, so an interrupted write leaves an incomplete file that must be ignored.
 pub(crate) fn looks_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> Result<bool, StoreError> {
     let read = |error| StoreError::io("read", &snapshot.path, error);
     let file = disk.open(&snapshot.path).map_err(read)?;
@@ -48,8 +48,8 @@ pub(crate) fn looks_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> Result<bo
     })
 }
 
-/// Returns whether `error`, which occurred while `snapshot` was loaded, shows that writing the snapshot was
-/// interrupted. Only for compressed snapshots, because [`looks_whole`] does not check how they end.
+/// Returns whether `error`, from loading `snapshot`, indicates an interrupted write. Applies only to compressed
+/// snapshots, whose ending [`looks_whole`] does not check.
 pub(crate) fn is_cut_short(disk: &dyn Disk, snapshot: &SnapshotFile, error: &StoreError) -> bool {
     let StoreError::Snapshot { problem, .. } = error else {
         return false;
@@ -62,7 +62,7 @@ pub(crate) fn is_cut_short(disk: &dyn Disk, snapshot: &SnapshotFile, error: &Sto
         }
 }
 
-/// Returns whether the uncompressed contents of a snapshot end like a complete one.
+/// Returns whether a snapshot's uncompressed contents end the way a complete snapshot does.
 fn contents_look_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> bool {
     let Ok(file) = disk.open(&snapshot.path) else {
         return false;
@@ -142,7 +142,7 @@ struct Stream<'a> {
     compressed: bool,
     record_bytes_max: usize,
     buffer: Vec<u8>,
-    /// Initial length of `buffer`. A short snapshot needs no more than the length of its file.
+    /// Initial length of `buffer`. For a small snapshot, this is capped at the file size.
     buffer_bytes: usize,
     /// Number of bytes in `buffer` that contain data.
     filled: usize,
@@ -313,8 +313,7 @@ impl Stream<'_> {
         Ok(sections)
     }
 
-    /// Reads a digest of the tree. Returns `None` for digests of version 1, which are strings and can no longer be
-    /// compared.
+    /// Reads the tree digest. Returns `None` for version 1 digests, which are strings and can no longer be compared.
     fn digest(&mut self, start: u64) -> Result<Option<SnapshotDigest>, StoreError> {
         let mut reader = Reader::new(&self.buffer[self.read..self.filled]);
         let mut decode = || {
@@ -358,8 +357,8 @@ impl Stream<'_> {
             };
             return Err(self.problem(problem));
         }
-        // If a record is longer than the buffer, enlarge the buffer to twice the bytes already read. The length that
-        // the record claims is not trusted.
+        // If a record does not fit, grow the buffer to twice the number of bytes it holds. The record's own length
+        // field is not trusted.
         let room = self.buffer_bytes.max(self.filled * 2);
         if self.buffer.len() < room {
             self.buffer.resize(room, 0);

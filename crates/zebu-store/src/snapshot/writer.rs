@@ -17,8 +17,8 @@ use crate::{Compression, DiskFile, SnapshotFile, StoreError, layout};
 
 /// Size of the buffer for writes to the file.
 const WRITE_BYTES: usize = 256 << 10;
-/// Number of bytes between two syncs of the file. A single sync at the end would delay every flush of a log on the same
-/// disk, because journalling file systems write a file's data before they commit other metadata changes.
+/// Number of bytes written between syncs. A single large sync at the end would stall log flushes on the same disk,
+/// because journalling file systems write out file data before committing other metadata changes.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// A snapshot that is being written. It has a temporary name until it is complete and durable.
@@ -79,7 +79,7 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// Writes the next uncompressed bytes. Record boundaries do not matter.
+    /// Appends uncompressed bytes, which need not end at a record boundary.
     ///
     /// # Errors
     /// If the disk fails. The snapshot can then no longer be completed. Older snapshots and the log are not affected.
@@ -114,10 +114,10 @@ impl SnapshotWriter {
 
     /// Completes the snapshot like [`SnapshotWriter::finish`], and removes all other snapshots and the whole log.
     ///
-    /// This is for a server that has received its state from a leader. Its previous files belong to another history,
-    /// which new transactions must never continue (ZOOKEEPER-2846). After a crash, the directory contains either the
-    /// old history or the new state. If it contains the new state, [`crate::EpochFile::Current`] contains the epoch of
-    /// that state, or a later epoch that it already contained.
+    /// Used when a server receives its state from a leader. The server's old files belong to a different history, which
+    /// new transactions must never extend (ZOOKEEPER-2846). After a crash, the directory holds either the old history
+    /// or the new state. In the latter case, [`crate::EpochFile::Current`] holds the new state's epoch, unless it
+    /// already held a later one.
     ///
     /// No [`crate::LogWriter`] may exist during this call.
     ///
@@ -164,7 +164,7 @@ impl SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if self.unfinished {
-            // If the file cannot be removed now, the next start removes it.
+            // If removal fails, the file is cleaned up at the next start.
             let _ = self.store.disk.remove(&self.temporary);
         }
     }

@@ -48,7 +48,7 @@ impl<R: Read> Decoder<R> {
         }
         let len = block_len(i32::from_be_bytes(len))?;
         self.compressed.clear();
-        // Memory is allocated only for bytes that are present, not for the claimed length.
+        // Allocate memory only for the bytes actually present, not for the declared length.
         let present = (&mut self.source).take(len as u64).read_to_end(&mut self.compressed)?;
         if present < len {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -149,7 +149,7 @@ fn invalid(text: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-/// Fills `buffer`. Returns `false` if the source has already ended.
+/// Fills `buffer`. Returns `false` if the source is already at end of input.
 fn read_whole_or_nothing(source: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     let mut filled = 0;
     while filled < buffer.len() {

@@ -80,8 +80,8 @@ fn a_new_epoch_must_begin_with_its_first_transaction() {
     assert_eq!(bench.damage().problem, LogProblem::Gap(Zxid(EPOCH + 2)));
 }
 
-/// A Java server received its leader's tree, and was killed while it wrote a new snapshot to the same file. No log
-/// contains the transactions of that tree.
+/// A Java server received its leader's tree, and was killed while overwriting that file with a new snapshot. The tree's
+/// transactions are not in any log.
 #[test]
 fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     let unfinished = |zxids: &[i64]| {
@@ -101,7 +101,7 @@ fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }
 
-/// A Java server was killed while it wrote a snapshot of transactions that had not reached its log.
+/// A Java server was killed while writing a snapshot that included transactions it had not logged yet.
 #[test]
 fn an_unfinished_compressed_snapshot_is_not_damage() {
     for (compression, suffix) in [(Compression::Gz, ".gz"), (Compression::Snappy, ".snappy")] {
@@ -131,7 +131,8 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
     }
 }
 
-/// A snapshot with counter 0 may be the tree of a leader, with transactions of the previous epoch that no log contains.
+/// A snapshot whose zxid has counter 0 may be a leader's tree, and contain transactions from the previous epoch that
+/// are not in any log.
 #[test]
 fn a_damaged_snapshot_from_the_start_of_an_epoch_is_missed_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
@@ -265,7 +266,7 @@ fn a_last_log_file_without_records_is_removed() {
         assert_eq!(recovered.cuts.len(), 1);
         assert_eq!(recovered.cuts[0].kept, None);
         assert!(!bench.exists("log.6"));
-        // A new log file can have the same name as the removed one.
+        // A new log file may reuse the name of a removed file.
         let store = bench.open();
         store.log_writer(Zxid(5)).append(Zxid(6), &txn(6, 10)).unwrap();
     }
@@ -404,14 +405,14 @@ fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
         // The server had acknowledged this tree, which came from its leader.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
-        // A new Java member was interrupted while it received this tree. Its first snapshot was not synced.
+        // A new Java member was interrupted while receiving this tree. Its first snapshot was never synced.
         bench.put("currentEpoch", b"0");
         bench.put("snapshot.0", b"");
         assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(0));
     }
 }
 
-/// A Java server with a full disk restarts again and again, and leaves an empty snapshot each time.
+/// A Java server with a full disk restarts repeatedly, leaving an empty snapshot each time.
 #[test]
 fn any_number_of_incomplete_snapshots_is_skipped() {
     let bench = Bench::new();
@@ -434,8 +435,8 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole);
         bench.change("snapshot.0", |bytes| bytes[index] ^= 1 << (index % 8));
         let result = bench.recover();
-        // Recovery detects every flipped bit except in the end mark (the last 5 bytes), because damage there looks like
-        // an interrupted write. Java ZooKeeper ignores bytes 4 to 15, the version and the database id, but the checksum
+        // Recovery detects a flipped bit anywhere except in the end mark (the last 5 bytes), where damage looks like an
+        // interrupted write. Java ZooKeeper ignores bytes 4 to 15 (the version and database id), but the checksum
         // covers them too.
         let interrupted = index >= whole.len() - 5;
         assert_eq!(result.is_ok(), interrupted, "byte {index}");
@@ -444,8 +445,8 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole[..len]);
         match bench.recover() {
             Ok((_, recovered)) => assert_eq!(recovered.snapshot, None, "{len} bytes"),
-            // If the file is truncated after the list of nodes, it ends like a complete snapshot. Recovery therefore
-            // treats it as damaged, not as an interrupted write, and fails.
+            // A file truncated right after the node list ends the same way as a complete snapshot. Recovery therefore
+            // treats it as damaged rather than incomplete, and fails.
             Err(error) => assert!(
                 matches!(error, StoreError::NoUsableSnapshot { .. }) && whole[..len].ends_with(b"\0\0\0\x01/"),
                 "{len} bytes: {error}"
@@ -508,8 +509,7 @@ fn an_empty_directory_is_trusted_only_as_configured() {
     assert!(trusted());
     // The marker file takes effect only once.
     assert!(!trusted());
-    // A start also removes the marker file if there is data. If the data is lost later, the server therefore does not
-    // vote.
+    // Startup removes the marker file even if there is data, so the server will not vote if it later loses that data.
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     write_snapshot(&bench.open(), 0, 3, Sections::default());
     assert!(trusted());

@@ -29,14 +29,14 @@ struct Promised {
     current: u32,
 }
 
-/// Returns the record of a transaction. It depends only on the zxid, because a transaction that survived a crash may be
-/// appended again.
+/// Returns a transaction's record. The contents depend only on the zxid, because a transaction that survived a crash
+/// may be appended again.
 fn body(zxid: i64) -> Vec<u8> {
     txn(zxid, Dice::new(zxid.cast_unsigned()).below(1500))
 }
 
-/// Runs a server once: opens the store, checks the recovered state, and then processes `batches` batches of
-/// transactions, or stops at the first operation that fails.
+/// Runs a server once: opens the store, checks the recovered state, and processes `batches` batches of transactions.
+/// Stops at the first failed operation.
 fn run_server(disk: &SimDisk, promised: &mut Promised, dice: &mut Dice, batches: usize) -> Result<(), StoreError> {
     let compression = [Compression::None, Compression::Gz, Compression::Snappy][dice.below(3)];
     let options = StoreOptions {
@@ -306,7 +306,7 @@ fn a_failed_flush_is_final() {
     }
 }
 
-/// Regression test: if the parent of a new directory could not be synced, the next start did not sync it either.
+/// Regression test: when syncing a new directory's parent failed, the sync was not retried at the next start.
 #[test]
 fn a_directory_that_one_start_failed_to_sync_is_synced_by_the_next() {
     for seed in 0..20 {
@@ -380,8 +380,8 @@ fn a_power_failure_during_a_truncation_leaves_a_valid_log() {
     }
 }
 
-/// Regression test: if a truncated log could not be synced, the next start did not sync it either. A power failure then
-/// brought the removed transactions back, in front of newer ones that conflicted with them.
+/// Regression test: when syncing a truncated log failed, the sync was not retried at the next start. A power failure
+/// then brought back the removed transactions, followed by newer ones that conflicted with them.
 #[test]
 fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
     let to = 47;

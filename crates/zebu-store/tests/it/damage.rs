@@ -1,5 +1,5 @@
-//! Damage to the last log file leads either to a truncation or to an error that names the position. Recovery never
-//! returns a changed transaction, and never drops one silently.
+//! Damage to the last log file results in either a truncation or an error that gives the offset. Recovery never returns
+//! a corrupted transaction, and never drops one silently.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::support::{Bench, RECORD_OVERHEAD, Seen, log_bytes, recover, txn};
 const COUNT: i64 = 6;
 const HEADER: usize = 16;
 
-/// Creates a log like that of a Java server, without flush marks.
+/// Creates a Java-style log, without flush marks.
 fn java() -> (Bench, String) {
     let bench = Bench::new();
     let name = bench.put_log(1..=COUNT);
@@ -146,8 +146,8 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
             if first == COUNT || (nothing_follows && !bench.exists("zebu.newest-log")) {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
-                // Recovery refuses this damage. Either the flush mark shows that the damage is before the last batch,
-                // or complete records follow it.
+                // Recovery fails here, because either the flush mark shows that the damage precedes the last batch, or
+                // complete records follow the damage.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
                 assert_eq!(damage.after.is_none(), nothing_follows);
@@ -241,8 +241,8 @@ fn an_unknown_transaction_with_a_correct_checksum_is_refused() {
     assert_eq!(bench.damage().problem, LogProblem::NoTransaction);
 }
 
-/// Creates a log of transactions 1 to 6 like that of a Java server whose disk was full while it wrote the transactions
-/// after `before`. The log contains the first `room` bytes of that data, and then all of it.
+/// Creates the log of a Java server whose disk filled up while it was writing the transactions after `before`. The log
+/// holds transactions 1 to 6. The failed write appears twice: first cut off after `room` bytes, then in full.
 fn with_partial_write(before: i64, room: usize) -> Bench {
     let (bench, name) = java();
     bench.change(&name, |bytes| {
@@ -271,8 +271,8 @@ fn a_partial_write_of_a_java_server_with_a_full_disk_is_skipped() {
                     let offset = start(before + whole + 1);
                     assert_eq!(cut.offset, offset as u64, "{place}");
                     let kept = bench.disk.contents(cut.kept.as_deref().unwrap()).unwrap();
-                    // The partial write may contain complete records. They are removed too, because the log contains
-                    // them again.
+                    // The partial write may include complete records. These are removed too, because they appear again
+                    // later in the log.
                     assert_eq!(kept.len(), room, "{place}");
                 }
                 more => panic!("{place}: {more:?}"),
@@ -307,8 +307,8 @@ fn a_transaction_missing_after_a_partial_write_is_refused() {
     }
 }
 
-/// `cp` reads the first bytes of the log, then the server writes several batches, and then `cp` reads the rest. Nothing
-/// distinguishes the gap from damage, so the error has to say how to use the copy.
+/// `cp` reads the start of the log, the server writes several batches, and then `cp` reads the rest. The resulting gap
+/// is indistinguishable from damage, so the error must explain how to make the copy usable.
 #[test]
 fn a_log_copied_while_it_grew_can_be_cut_where_the_error_says() {
     let states: Vec<Vec<u8>> = {

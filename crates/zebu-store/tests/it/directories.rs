@@ -1,5 +1,4 @@
-//! Errors from the operating system, on a real file system. Each message names the cause and says how to fix the
-//! problem.
+//! Tests operating system errors on a real file system. Each message names the cause and says how to fix the problem.
 
 use std::io;
 use std::path::Path;
@@ -25,7 +24,7 @@ fn data_directory_that_is_a_file_or_a_dangling_link_is_named_as_such() {
     }
 }
 
-/// The snapshot may be undamaged, so the message must not advise to remove or replace anything.
+/// The snapshot may be intact, so the message must not suggest removing or replacing anything.
 #[test]
 fn snapshot_without_read_permission_needs_only_the_permission() {
     let newest = StoreError::Io {

@@ -1,4 +1,4 @@
-//! A server starts on a full disk, so that it can purge old files.
+//! A server must be able to start on a full disk, so that it can purge old files.
 
 use std::io;
 
@@ -33,7 +33,7 @@ fn an_incomplete_record_is_removed_although_the_disk_is_full() {
     }
 }
 
-/// If the disk has no free inode, not even the file for the copy can be created.
+/// If the disk is out of inodes, the backup file cannot even be created.
 #[test]
 fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
     let mut starts_without_copy = 0;
@@ -51,11 +51,11 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
             Err(error) => panic!("{error}"),
         }
     }
-    // The disk can be full in three steps: when the file for the copy is created, written or synced.
+    // The disk can fill up at three points: creating, writing or syncing the backup file.
     assert_eq!(starts_without_copy, 3);
 }
 
-/// `zebu.expected-log` says that the newest log file must exist, so it has to be removed before that log file.
+/// `zebu.expected-log` marks the newest log file as required, so the marker must be removed before the log file.
 #[test]
 fn a_log_file_without_a_record_is_removed_although_the_disk_is_full() {
     let bench = Bench::new();

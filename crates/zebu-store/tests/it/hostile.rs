@@ -1,4 +1,4 @@
-//! Files with random changes either yield the original data or are refused. Arbitrary bytes never cause a panic.
+//! A randomly corrupted file either yields the original data or is rejected. Arbitrary bytes never cause a panic.
 
 use proptest::prelude::*;
 use zebu_store::Sections;

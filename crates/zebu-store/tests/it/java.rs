@@ -20,7 +20,7 @@ fn fixture(release: &str, variant: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/java-{release}-{variant}/version-2"))
 }
 
-/// Recovers a copy of a directory that contains only the files whose names `keep` accepts.
+/// Recovers from a copy of a directory, including only the files whose names pass the `keep` filter.
 fn recovered(release: &str, variant: &str, keep: impl Fn(&str) -> bool) -> (Seen, Recovered) {
     let dir = tempfile::tempdir().unwrap();
     let target = dir.path().join("version-2");
@@ -64,7 +64,7 @@ fn directories_of_older_releases_load() {
         assert!(found.cuts.is_empty(), "{:?}", found.cuts);
         assert_eq!(seen.digest.is_some(), release != "3.5.10");
         check_tree(&seen);
-        // The sink checks that encoding each record again produces the same bytes.
+        // The sink checks that each record re-encodes to the same bytes.
         let (seen, found) = recovered(release, "plain", |name| name != "snapshot.1e");
         assert_eq!(found.snapshot.unwrap().zxid, Zxid(0));
         assert_eq!(seen.zxids(), (1..=0x21).collect::<Vec<_>>());
@@ -124,7 +124,7 @@ fn check_owners(seen: &Seen) {
     assert_eq!(owner("/p"), Owner::None);
 }
 
-/// The sink checks that encoding each record again produces the same bytes.
+/// The sink checks that each record re-encodes to the same bytes.
 #[test]
 fn every_kind_of_transaction_is_read() {
     for release in RELEASES {

@@ -1,5 +1,5 @@
-//! After a crash, the next server to start with the data directory may be a Java server, and a zebu server may follow
-//! later. So Java ZooKeeper must recover the same state as zebu.
+//! After a crash, a data directory may be opened by a Java server and later by zebu again, so both must recover the
+//! same state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ fn append(store: &Store, after: Zxid, parts: &[(u32, std::ops::RangeInclusive<i6
 struct DiskWork {
     name: &'static str,
     run: fn(&Store) -> Result<(), StoreError>,
-    /// Returns whether a server may recover this state after the operation was interrupted at any point.
+    /// Returns whether this is a valid state to recover, wherever the operation was interrupted.
     is_valid: fn(ServerState) -> bool,
 }
 
@@ -98,7 +98,7 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The server must not report the leader's epoch as the epoch of its data, nor any other epoch whose first
+            // The server must not report the leader's epoch as its current epoch, nor any other epoch whose first
             // transactions it lacks.
             is_valid: |state| {
                 let epoch = state.last.epoch();
@@ -170,8 +170,8 @@ fn java_zookeeper_and_zebu_recover_the_same_state_after_a_crash() {
     }
 }
 
-/// Java ZooKeeper writes a leader's tree under a temporary name. If it is interrupted, it loads the file under that
-/// name at the next start.
+/// A Java server writes a leader's tree to a temporary file. If interrupted, it loads the tree from that temporary file
+/// at the next start.
 #[test]
 fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     for ending in ["tmp", "zebu-tmp", "zebu-install"] {

@@ -16,7 +16,7 @@ fn bench() -> Bench {
     bench
 }
 
-/// Reads the log from `after` to `until`. Returns the last transaction before that part, and the transactions in it.
+/// Reads the log from `after` to `until`. Returns the preceding transaction along with the transactions read.
 fn part(bench: &Bench, after: i64, until: i64, bytes_max: u64) -> Option<(i64, Vec<i64>)> {
     let part = bench.open().log_part(Zxid(after), Zxid(until), bytes_max).unwrap()?;
     let zxids = part.records.iter().map(|(zxid, _)| zxid.0).collect();
@@ -50,8 +50,8 @@ fn an_incomplete_part_is_not_returned() {
     assert_eq!(part(&bench, 5, 9, u64::MAX), None, "a gap");
 }
 
-/// A Java server received its leader's tree, and continued its old log or a new one. The snapshot of that tree may have
-/// been purged.
+/// A Java server received its leader's tree, and then appended to either its old log or a new one. The snapshot of that
+/// tree may have been purged.
 #[test]
 fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     let one_file = Bench::new();
@@ -68,8 +68,8 @@ fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     }
 }
 
-/// The server received a leader's tree as of the start of an epoch, so its log lacks the end of the previous epoch.
-/// Then zebu continued the log.
+/// The server received a leader's tree taken at the start of an epoch, so its log lacks the end of the previous epoch.
+/// Zebu then appended to the log.
 #[test]
 fn a_log_that_continues_after_the_tree_of_a_leader_is_not_joined_to_an_older_one() {
     for is_purged in [false, true] {

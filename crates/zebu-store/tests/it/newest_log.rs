@@ -43,7 +43,7 @@ fn apart(log_dir: &str) -> StoreOptions {
     }
 }
 
-/// The disk of the log is not mounted, so nothing on it can show that the log is missing.
+/// The log disk is not mounted, so the evidence that a log is missing cannot come from that disk.
 #[test]
 fn a_server_does_not_start_without_the_disk_of_its_log() {
     let disk = SimDisk::new(1);
@@ -72,8 +72,8 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }
 
-/// Early versions of zebu accept `zebu.newest-log` only if it contains nothing but the name of the log file. Otherwise,
-/// they treat the traces of a power failure as damage.
+/// Early versions of zebu accept `zebu.newest-log` only if it contains just the log file's name. Otherwise, they
+/// mistake a write torn by a power failure for damage.
 #[test]
 fn the_note_about_flush_marks_is_only_the_name_of_the_log_file() {
     let disk = SimDisk::new(1);
@@ -97,7 +97,7 @@ fn a_log_file_without_a_flushed_transaction_is_not_required() {
     recover(&open(&disk)).unwrap();
 }
 
-/// If only the disk for snapshots is full, the log can continue on its own disk.
+/// If only the snapshot disk is full, logging continues on the log disk.
 #[test]
 fn a_full_disk_of_the_snapshots_does_not_stop_the_log() {
     let mut survived = 0;

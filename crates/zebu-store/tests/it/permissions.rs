@@ -13,7 +13,7 @@ use zebu_store::{DirEntry, Disk, DiskFile, DiskLock, Store};
 
 use crate::support::{Bench, open, options, recover, write_log, write_snapshot};
 
-/// A simulated disk on which some files cannot be written to, but can be replaced.
+/// A simulated disk on which some files are read-only but can still be replaced.
 #[derive(Debug)]
 struct Protected {
     disk: SimDisk,
@@ -85,7 +85,7 @@ fn log_files_that_cannot_be_written_are_replaced() {
     }
 }
 
-/// This test is meaningful only if it does not run as root.
+/// This test is meaningful only when run as a non-root user.
 #[test]
 fn files_of_another_user_do_not_prevent_a_start() {
     let dir = tempfile::tempdir().unwrap();

@@ -132,7 +132,7 @@ pub(crate) fn install_snapshot(store: &Store, zxid: i64, children: usize) -> Res
     writer.install(Sections::default())
 }
 
-/// Returns sessions, an ACL table and nodes in the format of a snapshot.
+/// Returns sessions, an ACL table and nodes in snapshot format.
 pub(crate) fn snapshot_body(zxid: i64, children: usize) -> Vec<u8> {
     let mut body = Vec::new();
     body.int(1);

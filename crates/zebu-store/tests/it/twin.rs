@@ -16,7 +16,7 @@ enum Step {
     Purge,
     /// Kills the process and starts it again.
     Kill,
-    /// Removes this number of transactions from the end of the log.
+    /// Removes this many transactions from the end of the log.
     Truncate(usize),
 }
 

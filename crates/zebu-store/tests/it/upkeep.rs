@@ -75,8 +75,8 @@ fn contradicting_epochs_are_refused() {
     );
 }
 
-/// A Java server crashed while it received a new history, before it wrote `currentEpoch` or before it renamed that
-/// file. The server must then use the epoch of the last transaction on disk, not that of the leader.
+/// A Java server crashed while receiving a new history, before it had written `currentEpoch` or renamed it into place.
+/// The server must then use the epoch of the last transaction on disk, not the leader's epoch.
 #[test]
 fn the_current_epoch_follows_later_data() {
     for announced in [None, Some(b"7")] {
@@ -189,7 +189,7 @@ fn truncation_to_any_transaction_is_exact() {
         assert_eq!(recovered.last_zxid, Zxid(to));
         assert!(recovered.snapshot.unwrap().zxid <= Zxid(to));
         assert!(seen.txns.iter().all(|(zxid, body)| *body == txn(zxid.0, 100)));
-        // New transactions can be appended after the last one.
+        // New transactions can be appended after the truncation point.
         let mut writer = store.log_writer(Zxid(to));
         writer.append(Zxid(to + 1), &txn(to + 1, 3)).unwrap();
         writer.flush().unwrap();
@@ -265,8 +265,8 @@ fn names_of(store: &zebu_store::Store) -> (usize, usize) {
 /// be lost.
 #[test]
 fn installing_a_leaders_state_is_atomic() {
-    // The leader may lack the last transactions of this server, so its tree can have a lower zxid (12) than the data on
-    // disk.
+    // The leader may lack this server's last transactions, so the leader's tree can have a lower zxid (12) than the
+    // data on disk.
     for zxid in [12, 2 * EPOCH + 3] {
         let mut has_ended = false;
         for fail_in in 0.. {
@@ -311,7 +311,7 @@ fn directory_sizes_include_all_files() {
     assert_eq!(sizes.data_bytes, 1000 + snapshot);
 }
 
-/// Reads the log up to the last flush while its writer has an unfinished batch.
+/// Reads the log up to the last flush while the writer is in the middle of a batch.
 #[test]
 fn flushed_transactions_are_readable_while_the_writer_is_in_use() {
     let bench = Bench::new();

@@ -1,4 +1,4 @@
-//! Checks ACLs: each version has the contents that a request set, and the version of an ACL never decreases.
+//! Checks ACLs: every ACL version matches what some request set, and versions never decrease.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ pub(super) fn check(history: &mut History<'_>) {
     let mut found = Vec::new();
     for sights in sights.values_mut() {
         sights.sort_by_key(|sight| (sight.stat.czxid, sight.zxid, sight.stat.aversion));
-        // The user named in each version of a node's ACL. The key is the node's czxid and the ACL version.
+        // The user named in each version of a node's ACL, keyed by the node's czxid and the ACL version.
         let mut users = BTreeMap::new();
         for pair in sights.windows(2) {
             let is_same_node = pair[0].stat.czxid == pair[1].stat.czxid;

@@ -8,12 +8,11 @@ use crate::client::code;
 use crate::history::{Answer, Outcome, Request};
 use crate::load::worker::number;
 
-/// Paths of the nodes that requests write. The server chooses the name of a sequential node. The checker takes this
-/// name from the reply to the create or, if that reply was lost, from a later child list.
+/// Paths of the nodes written by requests. Sequential nodes are named by the server, so the checker takes their names
+/// from the create reply or, if that was lost, from a later child list.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
-    /// Full path of each sequential node. The key is the index of the record, and the index of the request in its
-    /// multi.
+    /// Full path of each sequential node, keyed by record index and the request's index within its multi.
     sequential: BTreeMap<(usize, usize), String>,
 }
 
@@ -44,12 +43,12 @@ pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// Returns the name of a sequential node without its number.
+/// Returns the name of a sequential node without its sequence number.
 fn stem(name: &str) -> &str {
     name.trim_end_matches(|digit: char| digit.is_ascii_digit())
 }
 
-/// Finds the names of all sequential nodes, in replies to creates and in child lists.
+/// Collects the names of all sequential nodes from create replies and child lists.
 pub(super) fn paths(history: &mut History<'_>) -> Paths {
     let records = history.records;
     let mut paths = Paths::default();
@@ -114,8 +113,8 @@ enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// Returns the rank by which changes with the same zxid are sorted: first the deletion of the folder, then changes
-    /// to its children, then observations.
+    /// Returns the sort order for changes with the same zxid: the folder's deletion first, then changes to its
+    /// children, then observations.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -133,7 +132,7 @@ struct Folder<'a> {
     open_creates: i64,
 }
 
-/// Compares every child list with the known nodes. Records each difference in the node's entry in `lives`, to be
+/// Compares every child list with the known nodes. Each discrepancy is recorded under its node in `lives`, to be
 /// checked later.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
@@ -220,7 +219,7 @@ struct Walk<'a, 'b> {
     there: BTreeSet<String>,
     /// Zxid of the last known change to the child list.
     changed: i64,
-    /// Known number of children created so far. The next sequential node gets this number.
+    /// Number of children known to have been created so far. Also the next sequence number.
     created: i64,
     /// Number of unanswered creates that may have been executed but are not included in `created`.
     open_creates: i64,
@@ -300,8 +299,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks the number of children created so far. It may exceed the number of known creates by at most the number of
-    /// unanswered ones.
+    /// Checks the number of children created so far. Any excess over the known creates must be covered by unanswered
+    /// creates.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {
@@ -315,7 +314,7 @@ impl Walk<'_, '_> {
     }
 }
 
-/// Returns whether a path ends with a number in the format that servers append to sequential nodes.
+/// Returns whether a path ends with a sequence number, as appended by the server to sequential nodes.
 fn is_numbered(path: &str) -> bool {
     path.rsplit('-').next().is_some_and(|number| number.len() == 10)
 }

@@ -9,8 +9,8 @@ use super::{History, Property, Session, describe};
 use crate::client::{Mode, Stat, code};
 use crate::history::{Answer, NULL, Outcome, Record, Request};
 
-/// Finds unanswered writes that were executed. If a read returns the data of a write, the write was executed, and the
-/// read also shows its zxid. Reports a violation if a read returns data that no write can have stored.
+/// Finds unanswered writes that took effect. A read that returns a write's data proves that the write was executed, and
+/// reveals the write's zxid. Reports a violation if a read returns data that no write could have stored.
 pub(super) fn resolve(history: &mut History<'_>, paths: &Paths) {
     let records = history.records;
     let mut writers: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
@@ -65,7 +65,7 @@ pub(super) fn resolve(history: &mut History<'_>, paths: &Paths) {
     }
 }
 
-/// Returns whether this is a node that the servers create and change themselves.
+/// Returns whether the node is one that the servers manage themselves.
 pub(super) fn is_of_servers(path: &str) -> bool {
     path.starts_with("/zookeeper/")
 }
@@ -79,7 +79,7 @@ pub(super) struct Event {
     what: What,
 }
 
-/// The kind of a fact. Facts with the same zxid are sorted by kind: first the conditions of the write, then its
+/// A kind of fact about a node. Facts with the same zxid are sorted by kind: the write's preconditions first, then its
 /// effects, then observations.
 #[derive(Clone, Debug, PartialEq)]
 enum What {
@@ -87,7 +87,7 @@ enum What {
     Met { version: i32 },
     /// The node was created.
     Made { value: String },
-    /// The node's data was set. `stat` is `None` if no reply contains it.
+    /// The node's data was set. `stat` is `None` if no reply included the Stat.
     Set {
         version: i32,
         value: String,
@@ -150,8 +150,8 @@ pub(super) struct Lives {
 #[derive(Debug, Default)]
 struct Known {
     events: Vec<Event>,
-    /// Unanswered requests that may have created, set or deleted the node. Each entry consists of the record's index in
-    /// the history and the version that the request expected.
+    /// Unanswered requests that may have created, set or deleted the node. Each entry is the request's index in the
+    /// history and its expected version.
     creates: Vec<(usize, i32)>,
     sets: Vec<(usize, i32)>,
     deletes: Vec<(usize, i32)>,
@@ -184,7 +184,7 @@ impl Known {
 }
 
 impl Lives {
-    /// Collects what the requests and their replies show about each node.
+    /// Collects the facts about each node from the requests and their replies.
     pub(super) fn collect(history: &mut History<'_>, paths: &Paths) -> Self {
         let mut lives = Self::default();
         let mut owned: BTreeMap<i64, Vec<String>> = BTreeMap::new();
@@ -218,7 +218,7 @@ impl Lives {
         lives
     }
 
-    /// Adds a fact about a node that was derived from a child list.
+    /// Adds a fact about a node, derived from a child list.
     pub(super) fn add(&mut self, path: &str, event: Event) {
         self.known(path).events.push(event);
     }
@@ -252,9 +252,9 @@ impl Lives {
                     history.violation(Property::State, format!("no reason to refuse {}", describe(record)));
                     return;
                 };
-                // The server refused this request because of the state after the earlier requests in the same multi. If
-                // one of them changed this node, the change was discarded with the multi, so the refusal shows nothing
-                // about the real state of the node.
+                // The server evaluated this request after applying the earlier requests in the same multi. If any of
+                // them changed this node, the change was rolled back with the multi, so the error says nothing about
+                // the node's real state.
                 let is_changed = |part: &Request| part.path() == Some(path) && !matches!(part, Request::Check { .. });
                 if !before.iter().any(is_changed) {
                     self.add(path, at(*zxid, what));
@@ -326,7 +326,7 @@ impl Lives {
     }
 }
 
-/// Checks that the end of a session deletes all its ephemeral nodes at the same time.
+/// Checks that all of a session's ephemeral nodes are deleted atomically when the session ends.
 fn ended_by_half(history: &mut History<'_>) {
     let is_half = |session: &Session| session.gone_at.is_some_and(|gone_at| gone_at <= session.shown_at);
     let halves = history.sessions.iter().filter(|(_, session)| is_half(session));
@@ -362,8 +362,8 @@ fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     })
 }
 
-/// Returns the node that caused a refusal, and the state that this node must have been in. Returns `None` if no state
-/// of the tree explains the refusal.
+/// Returns the node that caused a request to be refused, and the state it must have been in. Returns `None` if no tree
+/// state could explain the error.
 fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     let path = request.path()?;
     Some(match (request, code) {
@@ -386,7 +386,7 @@ struct Life<'a, 'b> {
     history: &'a mut History<'b>,
     known: Known,
     state: Option<State>,
-    /// The last zxid at which the node is known not to have existed.
+    /// The latest zxid at which the node is known to have been absent.
     died: i64,
 }
 
@@ -396,8 +396,8 @@ struct Life<'a, 'b> {
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The last version confirmed by a reply. An unanswered set with a later version may have been executed at any
-    /// point before the next confirmed version.
+    /// The last version confirmed by a reply. An unanswered set that produced a later version may have run at any point
+    /// before the next confirmed version.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -516,8 +516,8 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // Do not try to explain a difference by an unanswered write. The data identifies the write, so its zxid is
-        // already known.
+        // An unanswered write cannot explain a mismatch here: the data identifies the write, so its zxid is already
+        // known.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -550,7 +550,7 @@ impl Life<'_, '_> {
         self.history.records[event.record].sent_ns
     }
 
-    /// Checks that the existing node was created at `czxid`, and that its version is not higher than `version`.
+    /// Checks that the node was created at `czxid` and that its version is at most `version`.
     fn be_of(&mut self, event: &Event, czxid: i64, version: i32) {
         let other = self.state.as_ref().is_some_and(|state| match state.czxid {
             Some(known) => known != czxid,
@@ -573,7 +573,8 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Checks that the node can exist: either it is known to exist, or an unanswered create may have created it.
+    /// Checks that it is possible for the node to exist: either it is known to, or an unanswered create may have
+    /// created it.
     fn appear(&mut self, event: &Event, complaint: &str) {
         if self.state.is_some() {
             return;
@@ -584,8 +585,8 @@ impl Life<'_, '_> {
         self.state = Some(State::unseen());
     }
 
-    /// Checks that the node can be absent. If it was known to exist, an unanswered delete, the end of its session or an
-    /// automatic deletion by the server must explain its disappearance.
+    /// Checks that it is possible for the node to be absent. If the node was known to exist, something must have
+    /// removed it: an unanswered delete, the end of its session, or automatic deletion by the server.
     fn vanish(&mut self, event: &Event, complaint: &str) {
         let touched_ns = self.state.take().map_or(0, |state| state.touched_ns);
         let returned_ns = self.history.records[event.record].returned_ns;
@@ -626,9 +627,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain why the node has a version lower than `below`: an unanswered delete and an unanswered create
-    /// may have replaced it. Each write can explain only one event, so both are then removed from the unanswered
-    /// writes. Returns `false` if there are no such writes.
+    /// Tries to explain a version lower than `below` by assuming that an unanswered delete and an unanswered create
+    /// replaced the node. Consumes both writes, since each can explain only one event. Returns `false` if there is no
+    /// such pair.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -674,8 +675,8 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Looks for an unanswered write that may have caused `event`. Removes it from the unanswered writes, because it
-    /// cannot explain another event too. Returns `false` if there is no suitable write.
+    /// Finds and consumes an unanswered write that may have caused `event`, so that the write cannot also explain
+    /// another event. Returns `false` if there is none.
     fn explain(&mut self, event: &Event, kind: Kind, versions: RangeInclusive<i32>) -> bool {
         let found = self.find(event, kind, &versions);
         if let Some(place) = found {
@@ -685,9 +686,8 @@ impl Life<'_, '_> {
     }
 
     /// Finds an unanswered write of this kind that may have caused `event`. The write must have been sent before the
-    /// client received the reply that shows the event. If the write requires a version, that version must be in
-    /// `versions`. Prefers writes that require a version, and then the most recent write, because older writes may be
-    /// needed to explain older events.
+    /// event was observed, and its expected version, if any, must be in `versions`. Prefers conditional writes, then
+    /// the most recent write, because older writes may be needed to explain older events.
     fn find(&self, event: &Event, kind: Kind, versions: &RangeInclusive<i32>) -> Option<usize> {
         let records = self.history.records;
         let deadline = records[event.record].returned_ns;

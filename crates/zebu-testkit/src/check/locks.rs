@@ -1,5 +1,5 @@
 //! Checks that no two clients hold the lock at the same time. The lock belongs to the session whose node has the lowest
-//! number.
+//! sequence number.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::load::worker::{LOCK, LOCKED, number};
 /// The range of zxids in which a node held the lock for its session.
 #[derive(Clone, Debug)]
 struct Hold {
-    /// Zxid of the first child list in which the node had the lowest number.
+    /// Zxid of the first child list in which the node had the lowest sequence number.
     from: i64,
     /// The last zxid at which the node is known to have existed.
     to: i64,
@@ -18,7 +18,7 @@ struct Hold {
     record: usize,
 }
 
-/// Checks that no two nodes hold the lock at the same zxid. Returns how many times the lock was held.
+/// Checks that no two nodes hold the lock at the same zxid. Returns the number of lock acquisitions.
 pub(super) fn check(history: &mut History<'_>) -> u64 {
     let mut held: Vec<(String, Hold)> = holds(history).into_iter().collect();
     held.sort_by_key(|(_, hold)| hold.from);
@@ -99,8 +99,8 @@ fn own_nodes(history: &History<'_>) -> BTreeMap<String, i64> {
     history.records.iter().filter_map(made).collect()
 }
 
-/// If this is a lock holder's write, returns the holder's node in the queue. The write succeeds only if this node still
-/// exists.
+/// If the record is a write by a lock holder, returns the holder's queue node. The write succeeds only if that node
+/// still exists.
 fn fenced_by(record: &Record) -> Option<&str> {
     match record.request.parts() {
         [Request::Check { path, .. }, Request::Set { path: locked, .. }] if locked == LOCKED => Some(path),

@@ -1,12 +1,12 @@
 //! Checks a history against ZooKeeper's guarantees.
 //!
-//! Every write that ZooKeeper executes has a zxid, and the zxids define the order of all writes. Replies contain zxids,
-//! so the checker knows this order and compares every reply with it. For a store that does not reveal its order, a
-//! checker must search for a possible one.
+//! Every write that ZooKeeper executes has a zxid, and zxids totally order the writes. Since replies carry zxids, the
+//! checker knows the order and can check every reply against it. Unlike a checker for a store that hides its order, it
+//! does not have to search for a valid one.
 //!
-//! The outcome of an unanswered write is *unknown*: the write was executed either once or not at all. If a client has
-//! read its data, the write was executed, and its zxid is known. Every other unknown write can explain one observation
-//! that no answered write explains.
+//! The outcome of an unanswered write is *unknown*: it was executed either once or not at all. If a client has read the
+//! write's data, the write was executed and its zxid is known. Each remaining unknown write may account for one
+//! observation that the answered writes cannot explain.
 //!
 //! | Property | What is checked | File |
 //! |---|---|---|
@@ -46,7 +46,7 @@ use crate::history::{Answer, Outcome, Record, Request};
 pub enum Property {
     /// Each write has a unique zxid.
     Zxids,
-    /// A write has a higher zxid than every reply that arrived before the write was sent.
+    /// A write's zxid is higher than that of any reply received before the write was sent.
     RealTime,
     /// Within a session, the zxids in replies never decrease, and writes are executed in the order sent.
     SessionOrder,
@@ -60,7 +60,7 @@ pub enum Property {
     Ephemerals,
     /// If a connection breaks, the server does not skip a request and then execute a later one.
     Skipped,
-    /// Watches report every change once, and before any reply that shows it.
+    /// Watches report each change once, and before any reply that reflects the change.
     Watches,
     /// The lock has at most one holder at a time.
     Locks,
@@ -92,7 +92,7 @@ impl fmt::Display for Violation {
 pub struct Report {
     /// All violations.
     pub violations: Vec<Violation>,
-    /// Descriptions of stale reads: each followed a `sync`, but returned an outdated state.
+    /// Descriptions of stale reads, which returned outdated state despite a preceding `sync`.
     pub stale: Vec<String>,
     /// Number of reads after a `sync`.
     pub syncs: u64,
@@ -115,12 +115,12 @@ pub struct Report {
 /// The records of all clients, and the facts that the checks derive from them.
 struct History<'a> {
     records: &'a [Record],
-    /// Zxids of unanswered writes that are known to have been executed. The key is the index of the record.
+    /// Zxids of unanswered writes known to have been executed, keyed by record index.
     resolved: BTreeMap<usize, i64>,
-    /// Stats of unanswered writes that are known to have been executed, because a later read returned their result. The
-    /// key is the index of the record in the history, and the index of the request in its multi.
+    /// Stats of unanswered writes known to have been executed, because a later read returned their result. Keyed by
+    /// record index and the request's index within its multi.
     resolved_stats: BTreeMap<(usize, usize), Stat>,
-    /// Zxids at which sessions were closed, by session id.
+    /// Zxid at which each session was closed, keyed by session id.
     closed: BTreeMap<i64, i64>,
     /// Sessions by id.
     sessions: BTreeMap<i64, Session>,
@@ -136,7 +136,7 @@ struct Session {
     lives_until_ns: u64,
     /// Send time of an unanswered request to close the session.
     closing_ns: Option<u64>,
-    /// Lowest zxid at which a client found that one of the session's nodes was missing because the session had ended.
+    /// Lowest zxid at which a client saw one of the session's nodes missing because the session had ended.
     gone_at: Option<i64>,
     /// Highest zxid at which one of the session's nodes is known to have existed.
     shown_at: i64,
@@ -151,7 +151,7 @@ impl History<'_> {
         self.violations.push(Violation { property, text });
     }
 
-    /// Returns the zxid of a write that was certainly executed, or `None` for other requests.
+    /// Returns the zxid of a write known to have been executed, or `None` for any other request.
     fn zxid_of(&self, index: usize) -> Option<i64> {
         match &self.records[index].outcome {
             Outcome::Done { zxid, .. } => Some(*zxid),
@@ -161,8 +161,8 @@ impl History<'_> {
     }
 }
 
-/// Checks the requests and replies of all clients against ZooKeeper's guarantees. The records of each client must be in
-/// the order in which the client sent them.
+/// Checks all clients' requests and replies against ZooKeeper's guarantees. Each client's records must be in send
+/// order.
 pub fn check(records: &[Record]) -> Report {
     let mut history = History {
         records,

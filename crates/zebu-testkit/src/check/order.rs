@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{History, Property, describe};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// Runs the checks that need only zxids and times.
+/// Runs the checks that need only zxids and timestamps.
 pub(super) fn check(history: &mut History<'_>) {
     unique(history);
     stats_agree(history);
@@ -13,15 +13,15 @@ pub(super) fn check(history: &mut History<'_>) {
     sessions(history);
 }
 
-/// For each point in time, the highest zxid in the replies that had arrived by then.
+/// The highest zxid seen in any reply, as a function of time.
 #[derive(Debug)]
 pub(super) struct Answered {
-    /// Pairs of a time and the highest zxid in any reply up to that time, in ascending order.
+    /// Pairs of a timestamp and the highest zxid seen in any reply by then, in ascending order.
     steps: Vec<(u64, i64)>,
 }
 
 impl Answered {
-    /// Collects the zxids from the replies in all records that `chosen` selects.
+    /// Collects the reply zxids from the records selected by `chosen`.
     pub(super) fn new(records: &[Record], chosen: impl Fn(&Record) -> bool) -> Self {
         let mut steps: Vec<(u64, i64)> = records
             .iter()
@@ -59,7 +59,7 @@ fn unique(history: &mut History<'_>) {
     }
 }
 
-/// Checks that the header of a write's reply contains the same zxid as the Stat.
+/// Checks that the zxid in a write's reply header matches the one in its Stat.
 fn stats_agree(history: &mut History<'_>) {
     for record in history.records {
         let Outcome::Done { zxid, answer } = &record.outcome else {
@@ -101,8 +101,8 @@ fn stats_agree(history: &mut History<'_>) {
     }
 }
 
-/// Checks that the zxid of each write is higher than all zxids that any client had received before the write was sent.
-/// A refusal must not be based on a state older than these zxids.
+/// Checks that each write's zxid is higher than any zxid received by any client before the write was sent. Likewise, a
+/// refused write must not have been evaluated against a state older than those zxids.
 fn real_time(history: &mut History<'_>) {
     let records = history.records;
     let answered = Answered::new(records, |_| true);

@@ -1,9 +1,9 @@
 //! Checks that a server does not skip a request and execute a later one when a connection breaks. A server must execute
 //! the requests of a session in order.
 //!
-//! The checker can tell whether a request was executed only if no other request can undo its effect. It therefore
-//! counts two kinds of writes to nodes that are never deleted: sets, which increase the node's version, and creates of
-//! children, which increase the number of children ever created.
+//! Whether a request was executed can be determined only if no other request can undo its effect. The checker therefore
+//! looks only at nodes that are never deleted, and counts two kinds of writes: sets, which increment the node's
+//! version, and child creates, which increment its count of children ever created.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +31,8 @@ impl Count {
     }
 }
 
-/// Checks that the version and the number of created children of each node are high enough. They must include all
-/// writes known to have been executed, and all unanswered writes that were followed by an executed write on the same
-/// connection.
+/// Checks that each node's version and count of created children are high enough. Both must reflect every write known
+/// to have been executed, plus every unanswered write followed by an executed write on the same connection.
 pub(super) fn check(history: &mut History<'_>) {
     let records = history.records;
     let lasting = Lasting::new(history);
@@ -117,7 +116,7 @@ impl Creation {
 
 /// Nodes that are never deleted.
 struct Lasting<'a> {
-    /// Persistent nodes that were created and that no request deletes, with the requests that created them.
+    /// Persistent nodes that were created and never targeted by a delete, each with the request that created it.
     nodes: BTreeMap<&'a str, Creation>,
     /// Paths that more than one request tries to create.
     contested: BTreeSet<&'a str>,
@@ -150,8 +149,8 @@ impl<'a> Lasting<'a> {
         Self { nodes, contested }
     }
 
-    /// Returns whether a server must accept this write, provided that the required node exists: the node to set, or the
-    /// parent of the node to create.
+    /// Returns whether a server must accept this write, assuming that its target exists (for a create, the parent
+    /// node).
     fn accepts(&self, request: &Request) -> bool {
         match request {
             Request::Set { version, .. } => *version == -1,

@@ -1,4 +1,4 @@
-//! Checks `sync`: a read after it shows every write that was answered before the `sync` was sent.
+//! Checks that a read after a `sync` reflects every write acknowledged before the `sync` was sent.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Checks watches: each change to a watched node is reported once, before any reply that shows the change.
+//! Checks watches: each change to a watched node is reported once, before any reply that reflects the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +18,10 @@ enum Kind {
 /// Zxids of all changes to each path, with separate entries for its data and its list of children.
 type Changes<'a> = BTreeMap<(Kind, &'a str), Vec<i64>>;
 
-/// Watches of one session, each with the zxid of the state returned by the read that set the watch.
+/// A session's watches, each with the zxid of the state it was set on.
 type Watches<'a> = BTreeMap<(Kind, &'a str), i64>;
 
-/// Checks that every session received exactly the watch events that it should. Returns the number of events.
+/// Checks that every session received exactly the expected watch events. Returns the number of events.
 pub(super) fn check(history: &mut History<'_>) -> u64 {
     let changes = changes(history);
     let mut sessions: BTreeMap<i64, (Watches<'_>, Watches<'_>)> = BTreeMap::new();
@@ -67,8 +67,8 @@ pub(super) fn check(history: &mut History<'_>) -> u64 {
         let Some((watch, changed)) = shown(record) else {
             continue;
         };
-        // Ignore nodes that the servers create themselves: each server counts their changes from its own start, so the
-        // zxids of different servers are not comparable.
+        // Ignore nodes that the servers create themselves. Each server tracks changes to them only since its own
+        // startup, so their zxids are not comparable across servers.
         if let Some(since) = reported.remove(&watch)
             && changed <= since
             && !is_of_servers(watch.1)

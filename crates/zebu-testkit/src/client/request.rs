@@ -66,18 +66,18 @@ pub struct Stat {
 pub enum Mode {
     /// Exists until a client deletes it.
     Persistent,
-    /// Like [`Mode::Persistent`], but the server appends a number to the name.
+    /// Like [`Mode::Persistent`], but the server appends a sequence number to the name.
     Sequential,
     /// Deleted when its session ends.
     Ephemeral,
-    /// Like [`Mode::Ephemeral`], but the server appends a number to the name.
+    /// Like [`Mode::Ephemeral`], but the server appends a sequence number to the name.
     EphemeralSequential,
     /// A container: the server deletes the node after its last child has been deleted.
     Container,
-    /// A node with a time to live: the server deletes the node once it has had no children and no changes for this
-    /// number of milliseconds.
+    /// A node with a time to live: the server deletes it once it has been childless and unchanged for this many
+    /// milliseconds.
     Ttl(i64),
-    /// Like [`Mode::Ttl`], but the server appends a number to the name.
+    /// Like [`Mode::Ttl`], but the server appends a sequence number to the name.
     TtlSequential(i64),
 }
 
@@ -94,7 +94,7 @@ impl Mode {
         }
     }
 
-    /// Returns whether the server appends a number to the name.
+    /// Returns whether the server appends a sequence number to the name.
     pub fn is_sequential(self) -> bool {
         matches!(
             self,
@@ -113,7 +113,7 @@ impl Mode {
 pub enum Op {
     /// Creates a node. The reply contains its path and, outside a multi, its Stat.
     Create {
-        /// Path of the node, without the number that the server appends to the name of a sequential node.
+        /// Path of the node. For a sequential node, this excludes the sequence number.
         path: String,
         /// Data. Null differs from empty data.
         data: Option<Vec<u8>>,
@@ -158,13 +158,13 @@ pub enum Op {
     Multi(Vec<Self>),
     /// Reads a node's data and Stat.
     Get(String),
-    /// Reads the names of a node's children, and its Stat.
+    /// Reads a node's Stat and the names of its children.
     Children(String),
     /// Like [`Op::Get`], but also sets a watch on the node's data.
     GetAndWatch(String),
     /// Like [`Op::Children`], but also sets a watch on the list of children.
     ChildrenAndWatch(String),
-    /// Registers the watches of an earlier connection on a new one.
+    /// Re-registers a previous connection's watches on a new connection.
     SetWatches {
         /// Last zxid that the client has seen. If a watched node has changed since then, the server sends the event
         /// immediately.
@@ -176,8 +176,7 @@ pub enum Op {
     },
     /// Reads a node's ACL and Stat.
     GetAcl(String),
-    /// Changes the list of servers. The reply contains the new list, which is the data of `/zookeeper/config`, and the
-    /// Stat of this node.
+    /// Changes the server list. The reply contains the data (the new list) and Stat of `/zookeeper/config`.
     Reconfig {
         /// Comma-separated configuration lines of the servers to add or change.
         joining: Option<String>,
@@ -217,7 +216,7 @@ pub enum Answer {
     Nothing,
     /// A node was created.
     Created {
-        /// Path of the node, including the number that the server appended to the name of a sequential node.
+        /// Path of the node. For a sequential node, this includes the sequence number.
         path: String,
         /// Stat of the node. Absent in a multi.
         stat: Option<Stat>,
@@ -281,7 +280,7 @@ impl Answer {
 
 const CREATE: i32 = 1;
 const MULTI: i32 = 14;
-/// Operation code of a create whose reply also contains the Stat.
+/// Opcode of the create variant whose reply includes the Stat.
 const CREATE2: i32 = 15;
 
 impl Op {
@@ -376,8 +375,8 @@ impl Op {
             }
             Self::Multi(ops) => {
                 for op in ops {
-                    // Use the older create request in a multi, like all clients: Java servers before 3.8.2 lose part of
-                    // a logged multi that contains create2.
+                    // Inside a multi, use the older create request, as all clients do. Java servers before 3.8.2 lose
+                    // part of a logged multi if it contains create2.
                     let number = match op.number() {
                         CREATE2 => CREATE,
                         other => other,

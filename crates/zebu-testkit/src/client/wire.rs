@@ -58,7 +58,7 @@ impl Writer {
     }
 }
 
-/// Converts a length to the protocol's 32-bit integer. All values in the tests are short enough.
+/// Converts a length to the protocol's 32-bit integer. All lengths used in tests fit.
 fn length(length: usize) -> i32 {
     i32::try_from(length).unwrap_or(i32::MAX)
 }

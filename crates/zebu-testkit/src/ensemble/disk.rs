@@ -49,7 +49,7 @@ impl Disk {
     pub fn fill(&self) -> Result<()> {
         let file = self.folder.join(BALLAST);
         let mut ballast = File::create(&file).with_context(|| format!("cannot make {}", file.display()))?;
-        // Write whole pages. The space that remains after the last one is too small for any file.
+        // Write whole pages. Any space left over is too small to hold a file.
         let page = [0; 4096];
         loop {
             match ballast.write(&page) {
@@ -63,7 +63,7 @@ impl Disk {
     /// Frees the space that [`Disk::fill`] used.
     ///
     /// # Errors
-    /// If the file that fills the disk cannot be removed.
+    /// If the filler file cannot be removed.
     pub fn relieve(&self) -> Result<()> {
         let file = self.folder.join(BALLAST);
         if file.exists() {

@@ -1,10 +1,10 @@
 //! Runs programs in their own network, mount and process-id namespaces, which disappear when the program exits.
 //!
-//! A test program that cuts networks and fills disks restarts itself in new namespaces with `unshare` from util-linux.
-//! It is process 1 there, so the kernel kills all its child processes when it exits for any reason. Interfaces, routes
-//! and mounts disappear with the last process. Nothing outside the namespaces changes, so no cleanup is needed.
+//! A test program that partitions networks and fills disks re-executes itself in new namespaces, using `unshare` from
+//! util-linux. It runs as PID 1 there, so the kernel kills all its children when it exits for any reason. Interfaces,
+//! routes and mounts disappear with the last process. Nothing outside the namespaces changes, so no cleanup is needed.
 //!
-//! Creating namespaces requires root or, for other users, support for user namespaces.
+//! Creating namespaces requires either root or support for user namespaces.
 
 use std::env;
 use std::fs::File;
@@ -23,8 +23,8 @@ pub fn is_inside() -> bool {
     env::var_os(MARK).is_some()
 }
 
-/// The open executable file of this program. Its path would not be enough to start the program again, because a build
-/// may have replaced the file.
+/// An open handle to this program's executable. Re-executing by path would be unreliable, because a build may have
+/// replaced the file.
 static PROGRAM: OnceLock<File> = OnceLock::new();
 
 /// Returns the command that runs this program again, with these arguments and in new namespaces.

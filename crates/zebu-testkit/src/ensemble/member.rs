@@ -17,8 +17,8 @@ use crate::server::Product;
 use crate::workspace::Workspace;
 use crate::zebu;
 
-/// Time limit for the response to a four-letter command. It is short, so a disconnected or paused member does not delay
-/// the queries to the others.
+/// Timeout for a four-letter command. Kept short so that a disconnected or paused member does not hold up queries to
+/// the others.
 const WORD_WITHIN: Duration = Duration::from_millis(700);
 
 /// The addresses on which a member listens, and its network namespace.
@@ -72,7 +72,7 @@ impl Place {
         SocketAddr::new(IpAddr::V4(self.address), self.client_port)
     }
 
-    /// Returns the line that describes the member in the server list.
+    /// Returns the member's line in the server list.
     pub fn line(&self, sid: u8, is_observer: bool) -> String {
         let role = if is_observer { "observer" } else { "participant" };
         format!(
@@ -187,7 +187,7 @@ impl Member {
         self.program
     }
 
-    /// Changes the server implementation. This takes effect at the next start and keeps the data.
+    /// Switches the member to another server implementation at its next start. Its data is kept.
     pub fn change_program(&mut self, program: Product) {
         self.program = program;
     }
@@ -197,12 +197,12 @@ impl Member {
         self.place.client()
     }
 
-    /// Returns the address on which the member accepts learners while it leads.
+    /// Returns the address on which the member accepts learners when it is the leader.
     pub fn quorum(&self) -> SocketAddr {
         SocketAddr::new(IpAddr::V4(self.place.address), self.place.quorum_port)
     }
 
-    /// Returns the line that describes the member in the server list.
+    /// Returns the member's line in the server list.
     pub fn line(&self, is_observer: bool) -> String {
         self.place.line(self.sid, is_observer)
     }
@@ -264,7 +264,7 @@ impl Member {
     /// Returns whether the member's process is running. A paused process counts as running.
     ///
     /// # Errors
-    /// If the operating system does not know the process.
+    /// If the operating system has no record of the process.
     pub fn poll_running(&mut self) -> Result<bool> {
         Ok(self.process.is_some() && self.ended()?.is_none())
     }
@@ -282,7 +282,7 @@ impl Member {
     /// Returns the exit status of the member's process, if the process has exited.
     ///
     /// # Errors
-    /// If the operating system does not know the process.
+    /// If the operating system has no record of the process.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         self.process.as_mut().map_or(Ok(None), Process::ended)
     }
@@ -299,7 +299,7 @@ impl Member {
     /// Stops the member's process with SIGTERM, if there is one. A paused process is resumed first.
     ///
     /// # Errors
-    /// If the process does not exit before the timeout `within`. It is killed in this case.
+    /// If the process does not exit before the `within` timeout expires. It is then killed.
     pub fn stop(&mut self, within: Duration) -> Result<Option<ExitStatus>> {
         self.resume()?;
         let Some(mut process) = self.process.take() else {
@@ -308,7 +308,7 @@ impl Member {
         process.stop(within).map(Some)
     }
 
-    /// Sends SIGTERM to the member's process without waiting for its exit.
+    /// Sends SIGTERM to the member's process without waiting for it to exit.
     ///
     /// # Errors
     /// If the operating system refuses.
@@ -353,8 +353,7 @@ impl Member {
     /// Waits until the member serves clients.
     ///
     /// # Errors
-    /// If the member has no process, the process exits, or the member does not serve clients before the timeout
-    /// `within`.
+    /// If the member has no process, its process exits, or it is not serving clients when the `within` timeout expires.
     pub fn wait_until_serving(&mut self, within: Duration) -> Result<Role> {
         let deadline = Instant::now() + within;
         let address = self.client();
@@ -385,8 +384,8 @@ fn configuration(data: &Path, own: u8, setup: &Setup, places: &[Place]) -> Strin
         "tickTime={}\ninitLimit={}\nsyncLimit={}\nadmin.enableServer=false\n4lw.commands.whitelist=*\n",
         setup.tick_ms, setup.init_limit_ticks, setup.sync_limit_ticks
     ));
-    // Include the client ports in the server lines, so that `zebu status` finds all members from the address of a
-    // single one.
+    // Include client ports in the server lines, so that `zebu status` can discover all members from any one member's
+    // address.
     for (index, other) in places.iter().enumerate() {
         if setup.founders.is_none_or(|founders| index < founders) || index == own {
             text.push_str(&other.line(sid(index), setup.observers.contains(&index)));
@@ -406,8 +405,8 @@ fn configuration(data: &Path, own: u8, setup: &Setup, places: &[Place]) -> Strin
     text
 }
 
-/// Wraps a command so that it runs in the network namespace of another process. `nsenter` replaces itself with the
-/// command, so the id of the started process is also that of the command.
+/// Wraps a command so that it runs in another process's network namespace. `nsenter` execs the command, so the spawned
+/// process's PID is the command's PID.
 fn entering(pid: u32, command: &Command) -> Command {
     let mut inside = Command::new("nsenter");
     inside.arg(format!("--net=/proc/{pid}/ns/net")).arg("--");

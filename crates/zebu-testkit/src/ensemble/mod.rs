@@ -45,7 +45,7 @@ pub struct Setup {
     /// Indexes of the members that are observers.
     pub observers: BTreeSet<usize>,
     /// Number of initial members, for tests that reconfigure the ensemble. If set, each member maintains its own server
-    /// list, and a member that joins later starts with the initial members and itself. If `None`, all members use the
+    /// list, and a later member's list starts out as the initial members plus itself. If `None`, all members use the
     /// same fixed list.
     pub founders: Option<usize>,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
@@ -82,8 +82,8 @@ impl Ensemble {
     /// Writes the files of an ensemble to `folder`, without starting a server. Each member has a subfolder named after
     /// its id.
     ///
-    /// Member `i` (from 0) has the id `i + 1`, runs `programs[i]` and listens on the addresses in `places[i]`. Existing
-    /// data of an earlier ensemble in `folder` is kept.
+    /// Member `i` (counting from 0) has id `i + 1`, runs `programs[i]` and listens on the addresses in `places[i]`. Any
+    /// data left in `folder` by an earlier ensemble is kept.
     ///
     /// # Errors
     /// If a file cannot be written, or `places` and `programs` differ in length.
@@ -172,13 +172,13 @@ impl Ensemble {
         self.members.iter_mut().try_for_each(Member::start)
     }
 
-    /// Starts the members in an order that makes `leader` the leader, and waits until all of them serve clients. The
-    /// members must all have the same data or no data, and `leader` must be the last member with a vote.
+    /// Starts the members in an order that ensures `leader` wins the election, and waits until they all serve clients.
+    /// The members must all have the same data or no data, and `leader` must be the last voting member.
     ///
     /// # Errors
-    /// If another member leads, or some member does not serve clients before the timeout `within`.
+    /// If a different member becomes leader, or any member is not serving clients when the `within` timeout expires.
     pub fn start_led_by(&mut self, leader: usize, within: Duration) -> Result<()> {
-        // Start only as many members as `leader` needs for a quorum. It then wins even if its JVM is slow to vote.
+        // Start only as many members as `leader` needs for a quorum, so that it wins even if its JVM is slow to vote.
         for member in (0..leader.div_ceil(2)).chain([leader]) {
             self.member(member).start()?;
         }
@@ -207,17 +207,17 @@ impl Ensemble {
         })
     }
 
-    /// Returns the index of the leader, as reported by the members. If two members report that they lead, returns the
-    /// lower index: a disconnected leader may not have noticed yet that it was replaced.
+    /// Returns the leader's index, as reported by the members. If two members claim to be leader, returns the lower
+    /// index. This can happen when a disconnected leader has not yet noticed that it was replaced.
     pub fn leader(&self) -> Option<usize> {
         self.roles().iter().position(|role| *role == Role::Leader)
     }
 
-    /// Waits until all members serve clients and exactly one of them leads. Returns the leader's index.
+    /// Waits until all members serve clients and exactly one is the leader. Returns the leader's index.
     ///
     /// # Errors
-    /// If some member does not serve clients before the timeout `within`, or a process exits first. The error contains
-    /// the end of a log.
+    /// If a process exits, or any member is not serving clients when the `within` timeout expires. The error includes
+    /// the tail of a server log.
     pub fn wait_until_all_serve(&mut self, within: Duration) -> Result<usize> {
         let deadline = Instant::now() + within;
         loop {
@@ -247,10 +247,10 @@ impl Ensemble {
         }
     }
 
-    /// Waits until a member leads, and returns its index.
+    /// Waits until there is a leader, and returns its index.
     ///
     /// # Errors
-    /// If no member leads before the timeout `within`.
+    /// If there is no leader when the `within` timeout expires.
     pub fn wait_for_leader(&self, within: Duration) -> Result<usize> {
         let deadline = Instant::now() + within;
         loop {
@@ -264,10 +264,10 @@ impl Ensemble {
         }
     }
 
-    /// Stops all members at the same time with SIGTERM. Kills those that do not exit before the timeout `within`.
+    /// Sends SIGTERM to all members at once. Kills any that are still running when the `within` timeout expires.
     ///
     /// # Errors
-    /// If a member had to be killed or cannot be signalled. The other members are stopped even then.
+    /// If a member had to be killed or could not be signalled. The other members are still stopped.
     pub fn stop(&mut self, within: Duration) -> Result<()> {
         let stopped: Vec<Result<()>> = thread::scope(|scope| {
             let stopping: Vec<_> = self

@@ -1,13 +1,12 @@
-//! Gives every server its own network namespace. A router connects them and can drop the packets from one server to
-//! another.
+//! Gives each server its own network namespace. The namespaces are connected by a router that can drop packets from one
+//! server to another.
 //!
-//! Each host is a network namespace with one virtual cable to the router. The router is the namespace of this program,
-//! where the clients run too. On the cable of host `i`, the host has the address `10.77.i.2` and the router has
-//! `10.77.i.1`.
+//! Each host is a network namespace with one virtual link to the router. The router is this program's own namespace,
+//! where the clients also run. On host `i`'s link, the host's address is `10.77.i.2` and the router's is `10.77.i.1`.
 //!
-//! A cut is a routing rule that drops all packets from A to B. It affects one direction only, and open connections too.
-//! Neither side gets an error, as with a broken switch. Cuts need only iproute2, without a firewall or packet
-//! scheduler.
+//! A cut is a routing rule that drops all packets from A to B. It works in one direction only, and also affects
+//! established connections. As with a broken switch, neither side gets an error. Cuts need only iproute2, not a
+//! firewall or packet scheduler.
 //!
 //! Use this module only in a program started by [`super::isolation`].
 
@@ -36,7 +35,7 @@ pub struct Cut {
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients. The cut affects only their connections to the host at its other end.
+    /// All clients. Only their connections to the host at the other end of the cut are affected.
     Clients,
 }
 
@@ -49,8 +48,8 @@ impl Cut {
         }
     }
 
-    /// Returns the cuts that separate the hosts `some` from all others, in both directions. `count` is the total number
-    /// of hosts.
+    /// Returns the cuts that isolate the hosts in `some` from all others, in both directions. `count` is the total
+    /// number of hosts.
     pub fn around(some: &[usize], count: usize) -> BTreeSet<Self> {
         let mut cuts = BTreeSet::new();
         for inside in some {
@@ -88,7 +87,7 @@ pub struct Network {
     cuts: BTreeSet<Cut>,
 }
 
-/// A process that only keeps a network namespace open. It exits when its standard input is closed.
+/// A process whose only job is to keep a network namespace alive. It exits when its standard input is closed.
 #[derive(Debug)]
 struct Host(Child);
 
@@ -101,8 +100,8 @@ impl Host {
             .spawn()
             .context("cannot start unshare")?;
         let mut host = Self(child);
-        // Wait for the first line, which the process prints in its new namespace. Until then, the process is still in
-        // this program's namespace.
+        // Wait for the process to print its first line, which shows that it has entered its new namespace. Until then,
+        // it may still be in this program's namespace.
         let mut line = [0];
         let stdout = host.0.stdout.as_mut().context("no pipe")?;
         std::io::Read::read_exact(stdout, &mut line).context("unshare made no network namespace")?;

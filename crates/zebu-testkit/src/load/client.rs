@@ -26,13 +26,13 @@ pub const CONFIG: &str = "/zookeeper/config";
 pub struct Habits {
     /// Requested session timeout in milliseconds.
     pub session_ms: i32,
-    /// Minimum time for which the server must keep a session, in milliseconds, counted from when the client sent the
-    /// last request that was answered. 0 means that the session may expire at any time, because the server may receive
-    /// nothing from the client for a whole session timeout.
+    /// How long the server must keep a session alive, in milliseconds, measured from when the last answered request was
+    /// sent. 0 means that the session may expire at any time, because the server may receive nothing from the client
+    /// for a whole session timeout.
     pub lives_ms: u64,
-    /// Time that the client waits for a reply before it abandons the server.
+    /// How long the client waits for a reply before giving up on the server.
     pub patience: Duration,
-    /// Whether it is a violation if no reply arrives within `patience`.
+    /// Whether getting no reply within `patience` counts as a violation.
     pub must_answer: bool,
     /// Maximum pause between two steps.
     pub think: Duration,
@@ -45,14 +45,14 @@ pub struct Habits {
     pub moves: bool,
     /// Whether the client sometimes closes its session or lets it expire.
     pub ends: bool,
-    /// Whether the client connects only to the servers listed in the node [`CONFIG`]. The client reads the node again
-    /// whenever it changes.
+    /// Whether the client connects only to the servers listed in the [`CONFIG`] node, rereading the list whenever it
+    /// changes.
     pub follows: bool,
 }
 
 impl Habits {
-    /// Settings for sessions that have a short timeout, move between servers and end often. During a fault, some of
-    /// these sessions expire and others survive.
+    /// Settings for short-timeout sessions that often move between servers or end. During a fault, some of these
+    /// sessions expire and others survive.
     pub const RESTLESS: Self = Self {
         session_ms: 4000,
         lives_ms: 0,
@@ -85,14 +85,14 @@ impl Habits {
 /// State shared by all clients of a run.
 #[derive(Debug)]
 pub struct Shared {
-    /// Start of the run. Times in records are relative to it.
+    /// Start of the run. Timestamps in records are relative to this instant.
     pub start: Instant,
     /// Number of answered requests.
     pub answered: AtomicU64,
     /// Tells the clients to stop.
     pub stop: AtomicBool,
-    /// The version of the server list that each client last read. The key is the client id. Contains only clients that
-    /// keep track of changes to the list.
+    /// The server list version that each client last read, keyed by client id. Includes only clients that track changes
+    /// to the list.
     pub lists: Mutex<BTreeMap<u32, i64>>,
 }
 
@@ -139,16 +139,15 @@ pub struct Client {
     tally: Tally,
 }
 
-/// Lost sessions and protocol violations that a client has noticed.
+/// Lost sessions and protocol violations observed by a client.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Number of sessions that servers reported as expired.
     pub expired: u32,
-    /// Sessions that the client has abandoned without closing them, each with the time when it was abandoned. They
-    /// expire later.
+    /// Sessions that the client abandoned without closing, and when. They are left to expire.
     pub abandoned: Vec<(Ticket, Instant)>,
-    /// Descriptions of protocol violations: a reply that cannot be decoded, a reply to the wrong request, or the loss
-    /// of a session that must still exist.
+    /// Descriptions of protocol violations: an undecodable reply, a reply to the wrong request, or the loss of a
+    /// session that should still exist.
     pub complaints: Vec<String>,
 }
 
@@ -159,7 +158,7 @@ struct Connection {
     number: u32,
 }
 
-/// A session, which may currently have no connection.
+/// A session, which may currently be disconnected.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     ticket: Ticket,
@@ -197,7 +196,7 @@ impl Client {
         &self.habits
     }
 
-    /// Returns a node name that is unique in the run.
+    /// Returns a node name that is unique within the run.
     pub fn name(&mut self) -> String {
         self.values += 1;
         format!("{}-{}", self.id, self.values)
@@ -241,8 +240,7 @@ impl Client {
         self.data_watches.contains(CONFIG)
     }
 
-    /// Switches to the server list in `text`. Records a violation if the list is older than the last one that the
-    /// client has read.
+    /// Switches to the server list in `text`. Records a violation if it is older than the last list the client read.
     pub fn follow(&mut self, text: &str) {
         let address = |line: &str| {
             let (server, rest) = line.strip_prefix("server.")?.split_once('=')?;
@@ -331,7 +329,7 @@ impl Client {
         Ok(())
     }
 
-    /// Handles a server's report that the session has expired. Records a violation if it cannot have expired yet.
+    /// Handles a server's report that the session has expired. Records a violation if the expiry is premature.
     fn expire(&mut self) {
         let Some(held) = self.held else { return };
         let silent = held.heard.elapsed();
@@ -346,7 +344,7 @@ impl Client {
         self.forget();
     }
 
-    /// Drops the session and its watches without closing it on the server.
+    /// Discards the session and its watches locally, without closing the session on the server.
     fn forget(&mut self) {
         self.connection = None;
         self.held = None;
@@ -366,8 +364,8 @@ impl Client {
         self.forget();
     }
 
-    /// Sends all requests without waiting in between, and returns their outcomes in order. Returns an empty list if the
-    /// run ends before they are sent.
+    /// Pipelines the requests and returns their outcomes in order. Returns an empty list if the run ends before they
+    /// are sent.
     pub fn call(&mut self, requests: &[Request]) -> Vec<Outcome> {
         if !self.connect() {
             return Vec::new();
@@ -418,8 +416,7 @@ impl Client {
             }
             held.is_closing |= *request == Request::Close;
             outcomes.push(outcome.clone());
-            // Do not record this request if only one server knows the session, because closing the session then creates
-            // no transaction.
+            // Do not record the close of a session that only one server knows about, because it creates no transaction.
             if *request == Request::Close && !held.is_global {
                 continue;
             }

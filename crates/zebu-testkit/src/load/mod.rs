@@ -21,8 +21,8 @@ use crate::random::Random;
 use client::{Client, Habits, Shared, Tally};
 use worker::{EPHEMERALS, FLEETING, LOCK, LOCKED, OWN, REGISTERS, USERS, Worker};
 
-/// System properties that servers need to support all kinds of nodes that the clients create. They also make servers
-/// look for expired nodes twice a second.
+/// System properties that enable all the node types the clients create, and make servers check for expired nodes twice
+/// a second.
 pub const PROPERTIES: [(&str, &str); 2] = [
     ("zookeeper.extendedTypesEnabled", "true"),
     ("znode.container.checkIntervalMs", "500"),
@@ -30,23 +30,23 @@ pub const PROPERTIES: [(&str, &str); 2] = [
 
 /// Parents of the nodes that clients create. [`LOCKED`] is an exception: it never has children.
 const FOLDERS: [&str; 7] = [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN];
-/// First client id of readers. A reader is a client that reads the complete tree of a server.
+/// Lowest client id used for readers, which are clients that read a server's entire tree.
 const READERS: u32 = 1000;
 /// Maximum number of requests in flight per reader.
 const AT_ONCE: usize = 60;
-/// Settings for clients that only read. The time limit is generous, because a JVM that has just started on a loaded
-/// machine replies slowly.
+/// Settings for read-only clients. The timeout is generous, because a freshly started JVM on a loaded machine is slow
+/// to reply.
 const READER: Habits = Habits {
     session_ms: 20_000,
     patience: Duration::from_secs(20),
     ..Habits::STEADY
 };
-/// Time limit for requests to make progress. It is longer than any election takes.
+/// How long to wait for requests to make progress. Longer than any election should take.
 const GETS_ON_WITHIN: Duration = Duration::from_secs(90);
 /// Time limit for closing all sessions.
 const CLOSE_WITHIN: Duration = Duration::from_secs(20);
-/// Time limit for servers to delete ephemeral, TTL and container nodes after the last request. The session timeout is
-/// added to it.
+/// How long servers have, after the last request, to delete ephemeral, TTL and container nodes. The session timeout is
+/// added on top.
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
@@ -61,7 +61,7 @@ pub struct Load {
     readers: u32,
 }
 
-/// Shows the progress of the clients while they send requests.
+/// A view of the clients' progress while they send requests.
 pub struct Progress<'a> {
     shared: &'a Shared,
     is_at_work: &'a dyn Fn() -> bool,
@@ -71,7 +71,7 @@ impl Progress<'_> {
     /// Waits until the servers have answered this many more requests.
     ///
     /// # Errors
-    /// If this takes longer than any election, or if a client fails.
+    /// If the wait lasts longer than any election should take, or if a client fails.
     pub fn more(&self, requests: u64) -> Result<()> {
         let wanted = self.shared.answered.load(Ordering::Acquire) + requests;
         self.wait(|| self.shared.answered.load(Ordering::Acquire) >= wanted)
@@ -180,12 +180,12 @@ impl Load {
         report
     }
 
-    /// Returns the records of all clients. The records of each client are in the order in which it sent the requests.
+    /// Returns the records of all clients. Each client's records are in send order.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
 
-    /// Returns the records, so that a suite can correct outcomes about which it knows more than the client.
+    /// Returns the records mutably, so that a suite can correct an outcome when it knows more than the client did.
     pub fn records_mut(&mut self) -> &mut [Record] {
         &mut self.records
     }
@@ -205,9 +205,9 @@ impl Load {
         complaints.map(violation).collect()
     }
 
-    /// Closes the sessions of all clients except the first `open` ones. Waits until the servers have deleted ephemeral,
-    /// TTL and container nodes, and reads the complete tree of each server. Returns the ids of the sessions that are
-    /// still open, and a violation for each node that was not deleted and each session that did not expire.
+    /// Closes all client sessions except the first `open`, waits for the servers to delete ephemeral, TTL and container
+    /// nodes, and reads each server's entire tree. Returns the ids of the sessions left open, plus a violation for each
+    /// node that should have been deleted and each session that should have expired.
     ///
     /// # Errors
     /// If a server does not reply.
@@ -280,7 +280,7 @@ impl Load {
         Client::new(id, &self.shared, &[(server, address)], READER, self.random.fork(99))
     }
 
-    /// Closes a client. Adds its records, lost sessions and protocol violations to those of the run.
+    /// Closes a client and merges its records, lost sessions and protocol violations into the run's results.
     fn retire(&mut self, mut client: Client) {
         client.close(Instant::now() + CLOSE_WITHIN);
         self.records.extend(client.take_records());
@@ -314,7 +314,7 @@ fn prepare(client: &mut Client) -> Result<()> {
         loop {
             match client.call(std::slice::from_ref(&request))[..] {
                 [Outcome::Done { .. }] => break,
-                // Try again: on a busy machine, the reply may arrive after the client's time limit.
+                // Retry: on a busy machine, the client may time out before the reply arrives.
                 [Outcome::Unknown] => {}
                 [Outcome::Refused { code, .. }] if code == code::NODE_EXISTS => break,
                 ref other => bail!("no answer but {other:?} to {request:?}"),
@@ -324,7 +324,7 @@ fn prepare(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Sets a quota that is never exceeded. It makes the servers count the nodes and bytes below [`OWN`].
+/// Sets a quota that is never exceeded, just to make the servers count the nodes and bytes under [`OWN`].
 fn set_quota(servers: &[(u8, SocketAddr)]) -> Result<()> {
     let (_, address) = servers.first().context("no server")?;
     let mut session = Session::open(*address, READER.session_ms)?;
@@ -372,8 +372,8 @@ fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Res
     }
 }
 
-/// Returns whether the servers must delete a node because it has no children. A container must also have had a child
-/// before.
+/// Returns whether a node is childless and therefore due for deletion by the servers. A container qualifies only if it
+/// once had a child.
 fn check_deserted(reader: &mut Client, path: &str, is_container: bool) -> Result<bool> {
     let outcomes = ask(reader, &[Request::Children(path.to_owned())])?;
     Ok(outcomes.iter().any(|outcome| match outcome {

@@ -1,4 +1,4 @@
-//! Defines how a test client behaves: it sends a random mix of requests that covers every guarantee.
+//! The behaviour of a test client: a random mix of requests that exercises every guarantee.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -16,31 +16,31 @@ const CHURN: [&str; 5] = ["/d/0", "/d/1", "/d/2", "/d/3", "/d/4"];
 const QUEUE: &str = "/q";
 /// Parent of ephemeral nodes.
 pub const EPHEMERALS: &str = "/e";
-/// Parent of the lock's queue. Each waiting client has a node here, and the client whose node has the lowest number
-/// holds the lock.
+/// Parent of the lock queue. Each waiting client has a node here, and the one with the lowest sequence number holds the
+/// lock.
 pub const LOCK: &str = "/lock";
 /// A node that only the lock holder may write.
 pub const LOCKED: &str = "/locked";
 /// Parent of nodes of all kinds. These nodes can have children.
 pub const OWN: &str = "/o";
 
-/// Users that appear in ACLs. At the start of a run, the ACL of each user is set on one of the [`REGISTERS`] and stays
-/// there, so servers never add an ACL to their table during the run. Otherwise, Java ZooKeeper could write a snapshot
-/// that it cannot load: it writes the table of ACLs before the nodes, and a node may get a new ACL in between.
+/// Users that appear in ACLs. At the start of a run, each user's ACL is set permanently on one of the [`REGISTERS`], so
+/// servers never add to their ACL table during the run. Otherwise, Java ZooKeeper could write a snapshot that it cannot
+/// load: it writes the ACL table before the nodes, and a node may get a new ACL in between.
 pub(crate) const USERS: [&str; 4] = ["ann:x", "bob:x", "eve:x", "tom:x"];
 
 /// Maximum number of ephemeral nodes per client.
 const EPHEMERALS_MAX: usize = 3;
 /// Maximum number of nodes below [`OWN`] per client, not counting sequential nodes.
 const OWN_MAX: usize = 30;
-/// Maximum number of times that a client reads the lock's queue before it stops waiting for the lock.
+/// How many times a client polls the lock queue before giving up on the lock.
 const LOCK_LOOKS: u32 = 12;
 /// Two TTLs in milliseconds: one expires during the run, and the other outlives every run.
 const BRIEF_MS: i64 = 500;
 const LONG_MS: i64 = 3_600_000;
 
-/// Name suffixes of the nodes below [`OWN`] that servers delete automatically: after the end of the session, after the
-/// TTL, or after the deletion of the last child.
+/// Name suffixes of the nodes under [`OWN`] that servers delete automatically: when the session ends, when the TTL
+/// expires, or when the last child is deleted.
 pub(crate) const FLEETING: [&str; 3] = [".ephemeral", ".brief", ".container"];
 
 /// Kinds of nodes below [`OWN`], each with its name suffix.
@@ -63,7 +63,7 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the session that `ephemerals` and `litters` describe.
+    /// Id of the session that `ephemerals` and `litters` refer to.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock's queue.
@@ -105,7 +105,7 @@ impl Worker {
         }
     }
 
-    /// At the start of each session, creates an ephemeral node. This makes the session known to all servers, and the
+    /// Creates an ephemeral node at the start of each session. Doing so makes the session known to all servers, and the
     /// node later shows whether the session still exists.
     fn begin_session(&mut self) {
         self.session = self.client.session();
@@ -170,8 +170,7 @@ impl Worker {
             0 => {
                 self.send(&[Request::Close]);
             }
-            // Do not wait between these requests. The session then sometimes ends before the creation of its nodes is
-            // acknowledged.
+            // Pipeline these requests, so that the session sometimes ends before its creates are acknowledged.
             1 => {
                 let mut requests: Vec<Request> = (0..3).map(|_| self.create(EPHEMERALS, Mode::Ephemeral, "")).collect();
                 requests.push(Request::Close);
@@ -328,7 +327,7 @@ impl Worker {
         }
     }
 
-    /// Sends several writes and reads without waiting in between. Each read must show the writes before it.
+    /// Pipelines several writes and reads. Each read must reflect the preceding writes.
     fn burst(&mut self) {
         let mut requests = Vec::new();
         for _ in 0..3 {
@@ -381,14 +380,14 @@ impl Worker {
         })
     }
 
-    /// Deletes a node from the lock's queue. Returns `true` if the node certainly no longer exists.
+    /// Deletes a node from the lock queue. Returns `true` if the node is known to be gone.
     fn leave(&mut self, path: String) -> bool {
         let outcomes = self.send(&[Request::Delete { path, version: -1 }]);
         matches!(outcomes[..], [Outcome::Done { .. } | Outcome::Refused { .. }])
     }
 
-    /// Deletes all nodes of this client from the lock's queue. Such nodes remain if the reply to a create or a delete
-    /// is lost.
+    /// Deletes all of this client's nodes from the lock queue. Nodes can be left over when the reply to a create or
+    /// delete is lost.
     fn tidy(&mut self) {
         // Send a `sync` first. An outdated child list may lack a node whose creation was not acknowledged.
         self.send(&[Request::Sync]);
@@ -429,7 +428,7 @@ impl Worker {
     }
 }
 
-/// Returns the number at the end of a sequential node's name.
+/// Returns the sequence number at the end of a sequential node's name.
 pub fn number(name: &str) -> Option<i64> {
     name.rsplit('-').next()?.parse().ok()
 }

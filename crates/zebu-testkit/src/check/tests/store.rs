@@ -1,5 +1,5 @@
-//! Simulates a correct store to create histories: writes take effect one after the other, servers lag behind by a
-//! random number of writes, and requests and replies are lost.
+//! Generates histories by simulating a correct store: writes are applied one at a time, servers lag by a random number
+//! of writes, and some requests and replies are lost.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -207,8 +207,8 @@ struct Client {
     sent: Option<(u64, Request)>,
     lock: Option<String>,
     versions: BTreeMap<String, i32>,
-    /// Zxid at which each watch was set. The key is the node's path, and whether the watch is on the child list instead
-    /// of the data.
+    /// Zxid at which each watch was set, keyed by path and a flag that is true for child watches and false for data
+    /// watches.
     watches: BTreeMap<(String, bool), i64>,
 }
 
@@ -219,8 +219,8 @@ struct World {
     states: Vec<State>,
     /// For each server, the number of `states` that it has applied so far.
     applied: [usize; SERVERS],
-    /// On average, one out of every `lost` replies is lost. During a storm, half of all replies are lost. `storm` is
-    /// the number of steps until the storm ends.
+    /// On average, one in `lost` replies is dropped. During a storm (a burst of losses), half of all replies are
+    /// dropped. `storm` is the number of steps left in the current storm.
     lost: u64,
     storm: u32,
 }
