@@ -97,8 +97,8 @@ fn identifier(encoded: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// Returns a value as text, or `None` if Java does not show values of its type as text. Decodes all types as UTF-8,
-/// like JDK 17. Later releases decode the older types correctly, but this matters only for non-ASCII characters.
+/// Returns a value as text, or `None` if Java does not display that type as text. Like JDK 17, this decodes all types
+/// as UTF-8. Later JDKs decode the legacy types correctly, but the results differ only for non-ASCII characters.
 fn decoded(value: &Any<'_>) -> Option<String> {
     let text = matches!(
         value.tag(),
