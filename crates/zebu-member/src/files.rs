@@ -42,6 +42,10 @@ impl<O: Outside> Member<O> {
 
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
+        if !self.peer.is_trusted() {
+            // With the tree, the directory no longer shows that its data was lost.
+            out.save_refilling(Some(self.peer.own().accepted_epoch))?;
+        }
         out.release_files();
         out.install_tree(received)?;
         self.continue_log(out, last);

@@ -225,7 +225,11 @@ impl<O: Outside> Member<O> {
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
+                let was_trusted = self.peer.is_trusted();
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
+                if !was_trusted && self.peer.is_trusted() {
+                    out.save_refilling(None)?;
+                }
             }
             LearnerEffect::Truncate(wanted) => {
                 out.note(Event::Truncating(wanted));

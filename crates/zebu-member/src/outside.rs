@@ -48,6 +48,13 @@ pub trait Outside {
     /// If the disk fails.
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped>;
 
+    /// Saves that this server is receiving its lost data from the leader of `epoch`, or with `None` that the data is
+    /// complete. In between, the server must not vote, even after a restart.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped>;
+
     /// Closes the log and abandons unfinished snapshots. The member calls this only while nothing is being logged, and
     /// logs nothing until [`Outside::resume_files`].
     fn release_files(&mut self);

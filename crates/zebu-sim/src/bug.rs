@@ -60,6 +60,8 @@ pub enum Bug {
     LastSeenReported,
     /// ZOOKEEPER-261, 2325: a server votes although its disk was wiped.
     WipedVotes,
+    /// A wiped server votes after a restart, although it has received only the leader's tree and not the leader's epoch.
+    HalfRefilledVotes,
     /// A server retries a failed write or fsync in a new file.
     FailedFsyncRetried,
     /// A server follows a leader of an older epoch, and the leader accepts it.
@@ -142,7 +144,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 48] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -165,6 +167,7 @@ impl Bug {
         Self::LastSeenReported,
         Self::WipedVotes,
         Self::FailedFsyncRetried,
+        Self::HalfRefilledVotes,
         Self::EpochGoesBack,
         Self::ProposedLate,
         Self::SessionsUnasked,

@@ -267,6 +267,7 @@ fn every_fault_of_a_program_is_looked_for() {
     let in_scenarios = [
         Bug::TruncatesAnywhere,
         Bug::SyncUnconfirmed,
+        Bug::HalfRefilledVotes,
         Bug::EpochGoesBack,
         Bug::LeaderWaitsForItsDisk,
         Bug::LinksEndedUnflushed,

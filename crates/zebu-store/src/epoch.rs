@@ -115,7 +115,12 @@ impl Store {
 
 impl Shared {
     pub(crate) fn read_epoch(&self, file: EpochFile) -> Result<Option<Epoch>, StoreError> {
-        let path = self.snapshot_dir.join(file.name());
+        self.read_epoch_in(file.name())
+    }
+
+    /// Reads the epoch in the file with this name. Returns `None` if the file does not exist.
+    pub(crate) fn read_epoch_in(&self, name: &str) -> Result<Option<Epoch>, StoreError> {
+        let path = self.snapshot_dir.join(name);
         let Some(number) = read_number(&*self.disk, &path)? else {
             return Ok(None);
         };

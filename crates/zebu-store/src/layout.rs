@@ -27,6 +27,8 @@ pub(crate) const LOCK_FILE: &str = "zebu.lock";
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
 /// File that names the log file recovery expects to find. See `log/newest.rs`.
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
+/// File that exists while a leader replaces lost data. See `refill.rs`.
+pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
 
 const LOG_PREFIX: &str = "log.";
 const SNAPSHOT_PREFIX: &str = "snapshot.";

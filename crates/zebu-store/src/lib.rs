@@ -14,9 +14,10 @@
 //! | `version-2/zebu.lock`, in both directories | locked while a store is open | [`Store::open`] |
 //! | `<dataLogDir>/version-2/zebu.newest-log` | name of the newest log file that zebu created | `log/newest.rs` |
 //! | `<dataDir>/version-2/zebu.expected-log` | name of the newest log file that must exist | `log/newest.rs` |
+//! | `<dataDir>/version-2/zebu.refilling` | epoch of the leader that is replacing lost data | [`Store::set_refilling`] |
 //! | `<dataLogDir>/version-2/cut-from-log.*` | copies of bytes that recovery removed | [`Cut`] |
 //!
-//! Only zebu uses the last four files. Java ZooKeeper ignores them.
+//! Only zebu uses the last five files. Java ZooKeeper ignores them.
 //!
 //! The crate guarantees that once [`LogWriter::flush`] has returned, [`Store::recover`] finds the flushed transactions
 //! after any crash. Recovery never returns part of a transaction. If files are damaged and acknowledged transactions
@@ -34,6 +35,7 @@ mod log_part;
 mod options;
 mod purge;
 mod recover;
+mod refill;
 pub mod sim_disk;
 mod snapshot;
 mod store;

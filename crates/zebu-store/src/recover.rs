@@ -108,7 +108,8 @@ pub struct Recovered {
     /// contained only a log.
     pub needs_snapshot: bool,
     /// Whether the server may vote and lead. False if a database was expected ([`crate::StoreOptions::auto_create_db`])
-    /// but the directory is empty. The server must then first receive the state from a leader.
+    /// but the directory is empty, or if a leader has replaced only part of the lost data ([`Store::set_refilling`]). A
+    /// leader must then send its state first.
     pub trustworthy: bool,
 }
 
@@ -179,7 +180,8 @@ impl Store {
         self.cut_tails(&log, tails, &mut recovered.cuts)?;
         self.sync_files(&log, recovered.snapshot.as_ref())?;
         let new = recovered.snapshot.is_none() && recovered.txns == 0;
-        recovered.trustworthy = !new || may_start_new;
+        let is_refilling = self.review_refill(may_start_new)?;
+        recovered.trustworthy = may_start_new || !new && !is_refilling;
         Ok(recovered)
     }
 

@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // No later step may interrupt writes for longer than the first leader stop did. At that point, the ensemble still
-    // ran only Java servers.
+    // No step may interrupt writes for more than 500 ms longer than the first leader stop did. At that point, the
+    // ensemble still ran only Java servers.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -21,7 +21,7 @@ const NAMES_MAX: usize = 5;
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
-const KNOWN: [&str; 9] = [
+const KNOWN: [&str; 10] = [
     "acceptedEpoch",
     "currentEpoch",
     "acceptedEpoch.tmp",
@@ -30,6 +30,7 @@ const KNOWN: [&str; 9] = [
     "zebu.lock",
     "zebu.newest-log",
     "zebu.expected-log",
+    "zebu.refilling",
     ".lock",
 ];
 

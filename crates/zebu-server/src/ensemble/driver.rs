@@ -391,6 +391,11 @@ impl Outside for ServerOutside {
         Ok(epochs.current)
     }
 
+    fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped> {
+        let saved = self.shared().store.set_refilling(epoch);
+        saved.map_err(|error| self.stopped(&error))
+    }
+
     fn release_files(&mut self) {
         self.host.snapshots.abandon();
         self.host.log.replace(None);

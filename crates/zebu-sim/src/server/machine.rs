@@ -490,6 +490,14 @@ impl Outside for Machine {
         Ok(self.current)
     }
 
+    fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped> {
+        if self.bug == Some(Bug::HalfRefilledVotes) {
+            return Ok(());
+        }
+        let saved = self.store.set_refilling(epoch);
+        self.stored(saved)
+    }
+
     fn release_files(&mut self) {
         self.log = None;
         self.unwritten_snapshot = None;

@@ -355,6 +355,13 @@ impl Ensemble {
         process.is_some_and(|process| process.machine.serving.is_some())
     }
 
+    /// Returns whether a server has won an election, whether or not a quorum follows it yet.
+    #[must_use]
+    pub fn is_elected(&self, index: usize) -> bool {
+        let process = self.world.servers[index].process.as_ref();
+        process.is_some_and(|process| process.member.peer().as_leader().is_some())
+    }
+
     /// Sets the answer that the oracle (`oraclePath`) gives to a running server. The answer decides whether the server
     /// may lead alone.
     ///

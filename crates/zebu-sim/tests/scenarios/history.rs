@@ -1,6 +1,6 @@
 //! Scenarios in which servers have different histories, and send each other the missing transactions.
 
-use zebu_sim::{Bug, Ensemble, Plan, Violation};
+use zebu_sim::{Bug, Ensemble, Fault, Plan, Violation};
 
 use crate::{holds, orders, plan, with_seeds, write};
 
@@ -264,4 +264,41 @@ fn a_wiped_voter_does_not_vote() {
         ensemble.recover().map(|_| ())
     };
     holds(plan(3), scenario, &[Bug::WipedVotes]);
+}
+
+/// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader refills it, it must not
+/// help an earlier leader to bring back the proposals that this epoch abandoned.
+#[test]
+fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
+    let scenario = |seed: u64, plan: Plan| {
+        for operation in (seed % 3..45).step_by(3) {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            let old = ensemble.leader()?;
+            write(&mut ensemble, old, 2)?;
+            ensemble.run_for(100)?;
+            ensemble.isolate(old);
+            write(&mut ensemble, old, 3)?;
+            let new = ensemble.leader_except(Some(old))?;
+            let wiped = 3 - old - new;
+            ensemble.run_for(100)?;
+            (0..3).for_each(|index| ensemble.crash(index, false));
+            ensemble.wipe(wiped);
+            ensemble.unblock();
+            (0..3).try_for_each(|index| ensemble.start(index))?;
+            ensemble.fail_disk(wiped, operation, Fault::Crash);
+            // The old leader votes for the new one, but never reaches it.
+            for _ in 0..5000 {
+                if !ensemble.is_elected(new) {
+                    ensemble.run_for(1)?;
+                }
+            }
+            ensemble.block(old, new);
+            ensemble.run_for(400)?;
+            ensemble.crash(new, false);
+            ensemble.run_for(10_000)?;
+            ensemble.recover()?;
+        }
+        Ok(())
+    };
+    holds(plan(3), scenario, &[Bug::HalfRefilledVotes]);
 }

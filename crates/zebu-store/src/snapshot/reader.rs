@@ -142,7 +142,7 @@ struct Stream<'a> {
     compressed: bool,
     record_bytes_max: usize,
     buffer: Vec<u8>,
-    /// Initial length of `buffer`. For a small snapshot, this is capped at the file size.
+    /// Initial length of `buffer`. For an uncompressed snapshot, this is capped at the file size.
     buffer_bytes: usize,
     /// Number of bytes in `buffer` that contain data.
     filled: usize,

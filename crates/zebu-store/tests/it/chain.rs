@@ -516,3 +516,32 @@ fn an_empty_directory_is_trusted_only_as_configured() {
     bench.remove("snapshot.0");
     assert!(!trusted());
 }
+
+#[test]
+fn a_directory_is_not_trusted_while_it_is_refilled() {
+    let bench = Bench::without_snapshot();
+    write_snapshot(&bench.open(), 0, 3, Sections::default());
+    let trusted = || {
+        let options = StoreOptions {
+            auto_create_db: false,
+            ..Bench::options()
+        };
+        let store = Store::open(std::sync::Arc::new(bench.disk.clone()), options).unwrap();
+        recover(&store).unwrap().1.trustworthy
+    };
+    let refill = |epoch: Option<u32>| bench.open().set_refilling(epoch.map(Epoch)).unwrap();
+    let follow = |epoch| bench.open().write_epoch(EpochFile::Current, Epoch(epoch)).unwrap();
+    refill(Some(5));
+    follow(5);
+    assert!(!trusted() && !trusted());
+    refill(None);
+    assert!(trusted());
+    // A Java server has joined a later epoch, and left the file.
+    refill(Some(5));
+    follow(6);
+    assert!(trusted());
+    // The operator begins a new ensemble with this data.
+    refill(Some(7));
+    bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
+    assert!(trusted() && trusted());
+}
