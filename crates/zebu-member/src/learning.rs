@@ -265,7 +265,7 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // This server is no longer looking for a server to learn from.
+                // This server is no longer looking for a server to sync from.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);

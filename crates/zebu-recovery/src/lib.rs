@@ -5,9 +5,9 @@
 //!
 //! A digest mismatch is logged but does not stop the server, because it does not prove that acknowledged data is
 //! missing. A Java server that replays a log onto a snapshot taken during writes may end up with different metadata,
-//! and hence different digests. Refusing such a directory would cause a needless outage. Only two faults prove that
-//! data is missing or wrong, and cause the directory to be refused: missing zxids within an epoch (detected by the
-//! store), and a snapshot whose history differs from the log's.
+//! and hence different digests. Refusing such a directory would cause a needless outage. Two faults do prove that data
+//! is missing or wrong, and cause the directory to be refused: missing zxids within an epoch (detected by the store),
+//! and a snapshot whose history differs from the log's.
 
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;

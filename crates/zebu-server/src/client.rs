@@ -224,7 +224,7 @@ impl Client {
         self.conn.outbox.release();
     }
 
-    /// Writes pending output. Returns `true` if the socket would block.
+    /// Writes pending output. Returns `true` if the socket is full, or if other connections are due a turn.
     fn write(&self) -> bool {
         let flushed = self.conn.outbox.flush(&self.shared.limits);
         if flushed == Flushed::Broken {

@@ -28,8 +28,8 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// Most room that a single reply is required to find under [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply
-/// larger than the hard limit could never be sent.
+/// Cap on the room that one reply needs under [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply larger than
+/// the hard limit could never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;

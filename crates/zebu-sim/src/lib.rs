@@ -79,7 +79,7 @@ pub struct Plan {
     pub faulty_ms: u64,
     /// Maximum time between faults, in virtual milliseconds.
     pub fault_ms_max: u64,
-    /// Maximum time until more disks become nearly full, in virtual milliseconds. `None` if all disks always have room.
+    /// Maximum interval between injected shortages of disk space, in virtual milliseconds. `None` disables them.
     pub low_disk_ms_max: Option<u64>,
     /// How far a server's disk may lag while other servers commit transactions, in bytes of unlogged transactions.
     pub unlogged_bytes_max: usize,

@@ -81,7 +81,7 @@ impl Tables {
         }
     }
 
-    /// Returns the first child, in the order of the chains.
+    /// Returns the first child in hash-chain order.
     pub(crate) fn first(&self, children: Children) -> Slot {
         match children {
             Children::None => NONE,

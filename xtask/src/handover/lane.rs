@@ -361,7 +361,7 @@ fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     }
 }
 
-/// Opens the ports of the simulated servers, and chooses the ports of the member.
+/// Opens the simulated servers' ports and picks ports for the member under test.
 fn ensemble(candidate: Candidate) -> Result<(Leader, Servers)> {
     let leader = Leader::open(candidate)?;
     let first = ports::free_ports(3)?;

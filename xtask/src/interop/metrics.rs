@@ -159,7 +159,7 @@ impl Checks<'_> {
     }
 }
 
-/// Requests a page by HTTP, and returns its content.
+/// Fetches a page over HTTP and returns its body.
 fn get(address: SocketAddr, target: &str) -> Result<String> {
     let mut socket = TcpStream::connect(address).with_context(|| format!("{address} does not listen"))?;
     socket.set_read_timeout(Some(ANSWER_WITHIN))?;

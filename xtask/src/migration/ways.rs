@@ -157,8 +157,8 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Makes the member [`LEARNER`], which currently leads, log a transaction that no other member receives. Then kills
-    /// all members and restarts the others.
+    /// Makes the current leader, [`LEARNER`], log a transaction that no other member receives. Then kills every member
+    /// and restarts all but [`LEARNER`].
     fn lead_alone(&mut self) -> Result<()> {
         let mut session = Session::open(self.ensemble.members()[LEARNER].client(), SESSION_MS)?;
         // Pause the other members, so that they do not read the transaction. When they are killed later, the kernel

@@ -336,9 +336,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles an observer's request to revalidate a session that no longer exists, by forgetting the session's owner.
-    /// The owner is normally forgotten when the closeSession transaction is applied, but here that has already
-    /// happened.
+    /// Clears the owner when an observer revalidates a session that no longer exists. Applying closeSession normally
+    /// clears it, but that transaction was applied before this request arrived.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);

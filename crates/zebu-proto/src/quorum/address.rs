@@ -17,7 +17,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Creates a pair with the host in canonical form.
+    /// Creates a host-port pair, canonicalizing the host.
     #[must_use]
     pub fn new(host: &str, port: u16) -> Self {
         Self {

@@ -39,8 +39,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The fields `session`, `user` and `ip`.
     fields: Vec<u8>,
-    /// The client's last successful operation, and that operation's log line from the level up to the path. Cached
-    /// because clients often repeat an operation.
+    /// The client's last successful operation and part of its log line (log level through path). Cached because clients
+    /// often repeat an operation.
     operation: &'static str,
     success: Vec<u8>,
 }

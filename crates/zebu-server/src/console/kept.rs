@@ -10,8 +10,8 @@ use crate::shared::Shared;
 
 /// How long a result is used, in milliseconds.
 const KEPT_MS: u64 = 5000;
-/// How long a result is cached at least, as a multiple of its computation time. A factor of 20 limits the computation
-/// to five percent of a CPU core.
+/// Minimum cache lifetime of a result, as a multiple of its computation time. A factor of 20 limits the computation to
+/// five percent of a CPU core.
 const PAUSES: u64 = 20;
 
 /// How long a stale result may still be shown, in milliseconds. After that, the page waits for a fresh one.

@@ -12,9 +12,9 @@ use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
 /// Maximum backlog of transactions not yet sent to all observers, in bytes. At this limit, the slowest observer is
-/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 writes of 100
-/// bytes per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually
-/// disconnected it anyway.
+/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 100-byte writes
+/// per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually disconnected it
+/// anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
 /// Maximum total size of proposals that have not been sent to all followers yet, in bytes. A stalled follower may be
 /// needed for the quorum, so its connection must stay open even if all requests in flight are unsent. The limit is

@@ -71,7 +71,7 @@ impl Marks {
     }
 }
 
-/// A request to report once its reply has been sent.
+/// A request that will be reported once its reply has been sent.
 struct Found {
     request: Observed,
     stages: Stages,

@@ -224,8 +224,8 @@ pub(crate) struct EnsembleCounts {
 /// Counters of the admin server.
 #[derive(Default)]
 pub(crate) struct AdminCounts {
-    /// Counts of requested snapshots that failed, and of snapshot requests refused for coming too soon after the
-    /// previous request.
+    /// Counts of requested snapshots that failed, and of snapshot requests refused for coming too soon after the last
+    /// accepted request.
     pub(crate) snapshots_failed: Counter,
     pub(crate) snapshots_limited: Counter,
     /// Counts of failed restores, and of restore requests refused because another restore was in progress or too

@@ -60,7 +60,7 @@ async fn page(shared: &Shared, select: SelectSessions, after: Option<SessionId>)
     let (sender, receiver) = oneshot::channel();
     shared.queue.push(NodeEvent::Inspect(Box::new(move |node| {
         let page: Handles = select(node).page(after, SESSIONS_PAGE).cloned().collect();
-        // Ignore the error: if the client has closed its connection, nothing is waiting for the sessions.
+        // Ignore the error: if the client has disconnected, nobody is waiting for the session list.
         let _ = sender.send(page);
     })));
     let mut end = shared.end();

@@ -132,7 +132,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the first transaction of the log file named in `zebu.expected-log`.
+    /// Returns the first transaction of the log file that `zebu.expected-log` requires, or `None` if there is no valid
+    /// marker or `acceptedEpoch` no longer matches it.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {

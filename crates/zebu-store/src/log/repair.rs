@@ -37,8 +37,9 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     cut().map_err(|error| StoreError::io("truncate", path, error))
 }
 
-/// Replaces a read-only log file with a writable copy. The file may date from a time when the server ran as root, or
-/// come from a read-only backup. Java ZooKeeper does not need this, because it never writes to old log files.
+/// If this process may read a log file but not write to it, replaces the file with a writable copy. The file may date
+/// from a time when the server ran as root, or come from a read-only backup. Java ZooKeeper does not need this, because
+/// it never writes to old log files.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.

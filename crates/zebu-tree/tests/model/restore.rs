@@ -1,4 +1,4 @@
-//! Restores the tree of a snapshot over another tree.
+//! Restores a snapshot on top of an existing tree.
 
 use std::collections::BTreeMap;
 

@@ -51,7 +51,7 @@ struct Fault {
     faults: &'static str,
     /// Maximum file size in bytes; 0 for no limit.
     file_bytes: u32,
-    /// Acceptable exit codes. There is more than one if the affected file depends on timing.
+    /// Acceptable exit codes: several if timing determines which file is affected.
     codes: &'static [i32],
     /// Strings that the error message must contain: the location, the cause, and the remedy.
     words: &'static [&'static str],

@@ -1,4 +1,4 @@
-//! How a client protects its connections: TLS, and authentication by SASL.
+//! A client's connection security: TLS and SASL authentication.
 
 use std::sync::Arc;
 
