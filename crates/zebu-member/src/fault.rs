@@ -31,6 +31,8 @@ pub enum Fault {
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
+    /// A server that forgets an unlogged configuration does not return to the newest one in its history.
+    ForgetsLoggedConfig,
     /// A follower always asks to be woken again immediately, even if no work is due.
     WakesForNothing,
 }

@@ -235,6 +235,9 @@ impl<O: Outside> Member<O> {
                 out.note(Event::Truncating(wanted));
                 out.flush_links();
                 let last = self.reload(out, Some(wanted))?.last();
+                if let Some(config) = self.logged_config(out, last) {
+                    self.follow_up(out, |peer, _, effects| peer.config_logged(config, effects));
+                }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
             // The connection receives the new tree and reports when it is complete. Drop the old tree now to save

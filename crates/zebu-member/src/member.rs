@@ -528,6 +528,13 @@ impl<O: Outside> Member<O> {
         }
     }
 
+    /// Returns whether the peer has committed a configuration that is not saved yet. Until it is saved, the proposed
+    /// configuration on disk must stay: after a crash, it would be the only record of a change that is in the log.
+    pub(crate) fn is_activation_due(&self) -> bool {
+        let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
+        self.effects.iter().any(is_activation)
+    }
+
     fn carry_out(&mut self, out: &mut O, effect: Effect) -> Result<(), Stopped> {
         match effect {
             Effect::Notify(outgoing) => self.notify(out, &outgoing),

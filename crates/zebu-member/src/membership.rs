@@ -4,8 +4,9 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 
 use zebu_node::{Host, Membership, NodeRole, Stopped};
-use zebu_proto::Sid;
 use zebu_proto::quorum::{ConfigTextError, QuorumConfig};
+use zebu_proto::{Sid, Zxid};
+use zebu_tree::CONFIG;
 use zebu_zab::Leader;
 
 use crate::fault::Fault;
@@ -19,11 +20,23 @@ impl<O: Outside> Member<O> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
             out.keep_proposed_config(Some(config))?;
-        } else if !self.has(Fault::KeepsLostConfig) {
+        } else if !self.is_activation_due() && !self.has(Fault::KeepsLostConfig) {
             out.keep_proposed_config(None)?;
         }
         out.meet(self.peer.members());
         Ok(())
+    }
+
+    /// Returns the newest configuration in the history, which ends with `last`, if the history lacks the last proposed
+    /// one. See [`zebu_zab::Peer::config_logged`].
+    pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
+        if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
+            return None;
+        }
+        out.host().read(|replica, _| {
+            let text = replica.tree().node(CONFIG)?.data();
+            QuorumConfig::from_bytes(text.as_bytes()).ok().map(Arc::new)
+        })
     }
 
     /// Handles a configuration that has taken effect.
@@ -38,7 +51,7 @@ impl<O: Outside> Member<O> {
         self.was_member |= config.members.contains_key(&self.config.sid);
         if self.was_member {
             out.keep_committed_config(config)?;
-            if !self.peer.members().is_changing() {
+            if !self.peer.members().is_changing() && !self.is_activation_due() {
                 out.keep_proposed_config(None)?;
             }
         }

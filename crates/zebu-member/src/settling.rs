@@ -104,7 +104,13 @@ impl<O: Outside> Member<O> {
         self.duty = Duty::Looking(Looking {
             read_only_at: self.config.read_only_mode.then_some(read_only_at),
         });
-        self.ask_peer(out, |peer, now, effects| peer.settled(last, reloaded, now, effects))
+        let config = self.logged_config(out, last);
+        self.ask_peer(out, |peer, now, effects| {
+            if let Some(config) = config {
+                peer.config_logged(config, effects);
+            }
+            peer.settled(last, reloaded, now, effects);
+        })
     }
 
     /// Ends the election, whether or not a leader was found.

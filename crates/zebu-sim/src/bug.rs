@@ -108,6 +108,10 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
+    /// A server forgets a configuration change in its log because it saves a leader's later, unlogged one.
+    LoggedListReplaced,
+    /// A server forgets a configuration change in its log before a leader's tree has replaced that log.
+    LoggedListDropped,
     /// A follower forwards a late write from an observer after the client has moved to another server.
     LateWritePassedOn,
     /// After a pause, a server declares other servers silent without first reading the messages they sent during the
@@ -136,6 +140,7 @@ impl Bug {
             Self::LogContinuedAfterGap => Some(Fault::LogsAfterGap),
             Self::LinksEndedUnflushed => Some(Fault::EndsLinksUnflushed),
             Self::TransfersIgnored => Some(Fault::IgnoresTransfers),
+            Self::LoggedListReplaced => Some(Fault::ForgetsLoggedConfig),
             Self::LostListKept => Some(Fault::KeepsLostConfig),
             Self::LateWritePassedOn => Some(Fault::PassesOnLateWrites),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
@@ -144,7 +149,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 50] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -188,6 +193,8 @@ impl Bug {
         Self::LinksEndedUnflushed,
         Self::TransfersIgnored,
         Self::LostListKept,
+        Self::LoggedListReplaced,
+        Self::LoggedListDropped,
         Self::LateWritePassedOn,
         Self::PauseJudged,
         Self::RoomIgnored,

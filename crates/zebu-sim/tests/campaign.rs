@@ -201,7 +201,7 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 37] = [
+const SOON: [(Bug, &str, u64); 38] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
@@ -235,6 +235,7 @@ const SOON: [(Bug, &str, u64); 37] = [
     (Bug::MemoryVouchedFor, "observers-without-log-get-votes", 20),
     (Bug::LogContinuedAfterGap, "observers-without-log-get-votes", 20),
     (Bug::LostListKept, "observers-without-log-get-votes", 90),
+    (Bug::LoggedListReplaced, "changing-fast", 30),
     (Bug::LateWritePassedOn, "observer-masters", 160),
     (Bug::RoomIgnored, "low-disks", 20),
     (Bug::RoomUnnoticed, "low-disks", 20),
@@ -272,6 +273,7 @@ fn every_fault_of_a_program_is_looked_for() {
         Bug::LeaderWaitsForItsDisk,
         Bug::LinksEndedUnflushed,
         Bug::TransfersIgnored,
+        Bug::LoggedListDropped,
         Bug::PauseJudged,
     ];
     assert_eq!(others, in_scenarios);

@@ -198,6 +198,11 @@ impl Learner {
         self.stage == Stage::Introduced
     }
 
+    /// Returns whether the leader's tree is about to replace the history on disk.
+    pub(crate) fn is_installing(&self) -> bool {
+        self.stage == Stage::Installing
+    }
+
     /// The leader of this server.
     #[must_use]
     pub const fn leader(&self) -> Sid {
@@ -581,6 +586,7 @@ impl Learner {
         if self.stage == Stage::Installing {
             self.is_snapshot_pending = false;
             self.own.current_epoch = self.own.current_epoch.max(self.history.last().epoch());
+            self.see_leaders(out);
             self.log_history(out);
         }
     }

@@ -116,11 +116,14 @@ impl Members {
     /// lacking the change could not become leader. Java ZooKeeper continues to require a quorum of the unlogged
     /// configuration, which can leave an ensemble without a leader.
     pub fn forget_unlogged(&mut self, last: Zxid) -> bool {
-        let is_unlogged = |config: &mut Arc<QuorumConfig>| {
-            let change = Zxid(config.version.0);
-            change.counter() != 0 && change > last
-        };
-        self.last_seen.take_if(is_unlogged).is_some()
+        self.has_unlogged(last) && self.last_seen.take().is_some()
+    }
+
+    /// Returns whether the last proposed configuration belongs to a transaction after `last`.
+    #[must_use]
+    pub fn has_unlogged(&self, last: Zxid) -> bool {
+        let change = self.last_seen.as_ref().map(|config| Zxid(config.version.0));
+        change.is_some_and(|change| change.counter() != 0 && change > last)
     }
 
     /// Activates a committed configuration and returns the previous one. Returns `None` if the given configuration or a

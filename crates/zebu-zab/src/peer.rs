@@ -120,6 +120,8 @@ pub struct Faults {
     /// Whether this server, when leading, may ask a learner to truncate to a transaction missing from the learner's
     /// log. Java leaders do this.
     pub truncates_anywhere: bool,
+    /// Whether this server, as learner, forgets a configuration change before a leader's tree replaces its transaction.
+    pub forgets_changes: bool,
 }
 
 #[cfg(feature = "faults")]
@@ -531,9 +533,16 @@ impl Peer {
         let mut outputs = Vec::new();
         let leader = learner.leader();
         act(learner, &mut outputs);
+        let is_installing = learner.is_installing();
+        #[cfg(feature = "faults")]
+        let is_installing = is_installing && !self.faults.forgets_changes;
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
+                // Keep a later change for as long as its transaction is on disk. The learner reports the leader's
+                // configuration again when the tree is installed.
+                RoleOutput::ConfigProposed(config)
+                    if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),
                 RoleOutput::ConfigCommitted { config, leader: named } => {
                     let before = self.config.members.committed().clone();

@@ -249,7 +249,9 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    let private = entries.into_iter().filter(|entry| entry.name.starts_with("zebu"));
+    // The simulated Java server uses zebu's code to refill an emptied disk, and needs its marker for that.
+    let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
+    let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()
 }
 

@@ -113,7 +113,8 @@ impl World {
                     return Err(self.violation(format!("server {} {lost}", self.servers[index].sid)));
                 }
                 self.check_meaning(index, &found)?;
-                self.act(self.side(index), Member::begin)
+                self.act(self.side(index), Member::begin)?;
+                self.check_logged_config(index)
             }
             Err(error)
                 if matches!(error, StoreError::MissingLog { .. }) && self.servers[index].private.has_lost_log =>
@@ -137,6 +138,7 @@ impl World {
             goes_back: plan.bug == Some(Bug::EpochGoesBack),
             commits_early: self.commits_early,
             truncates_anywhere: truncates || self.cuts_at_epoch_starts,
+            forgets_changes: self.has(Bug::LoggedListDropped),
         }
     }
 

@@ -99,6 +99,21 @@ impl World {
 
     // Invariants.
 
+    /// Checks that a member that has just started knows the newest configuration in its history (I10). Otherwise, it
+    /// could lead and commit that configuration without a quorum of it.
+    pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
+        let server = &self.servers[index];
+        let Some(process) = &server.process else { return Ok(()) };
+        let (members, logged) = (process.member.peer().members(), process.tree().config_version());
+        // A server that has never been a member keeps its original files, and does not vote.
+        if members.committed().version != ConfigVersion(0) && members.last_seen().version < logged {
+            let (sid, known) = (server.sid, describe(members));
+            let what = format!("server {sid} has list {logged} in its log, but knows only {known} (I10)");
+            return Err(self.violation(what));
+        }
+        Ok(())
+    }
+
     /// Checks that a configuration may take effect on a server (I10). On the leader, the configuration must meet the
     /// conditions of `check_config`. On any other server, it must already have taken effect on a leader.
     pub(super) fn check_activated(&mut self, sid: Sid, config: &Arc<QuorumConfig>, is_leader: bool) -> Outcome<()> {

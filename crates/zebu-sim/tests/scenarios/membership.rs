@@ -1,9 +1,9 @@
 //! Scenarios in which servers join, leave or change their roles while others fail.
 
 use zebu_sim::Part::{Join, Leave, Move, Observe};
-use zebu_sim::{Ensemble, Part, Plan, Violation};
+use zebu_sim::{Bug, Ensemble, Fault, Part, Plan, Violation};
 
-use crate::{plan, with_seeds, write};
+use crate::{holds, plan, with_seeds, write};
 
 /// Returns a plan in which servers 0 to 2 are voters. Servers 3 to 5 are running, but are not members yet.
 fn changing() -> Plan {
@@ -117,6 +117,33 @@ fn a_change_that_a_minority_has() {
             ensemble.recover().map(|_| ())
         });
     }
+}
+
+/// A leader has logged a change that no other server has. It then receives the next leader's tree, and crashes at each
+/// step of installing it. As long as the change is on its disk, the server must know the new configuration.
+#[test]
+fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
+    let scenario = |seed: u64, plan: Plan| {
+        for operation in (seed % 4..32).step_by(4) {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            ensemble.run_for(1500)?;
+            let old = ensemble.leader()?;
+            write(&mut ensemble, old, 2)?;
+            ensemble.run_for(100)?;
+            ensemble.isolate(old);
+            assert!(ensemble.change(old, &[Join(3)])?);
+            let new = ensemble.leader_except(Some(old))?;
+            write(&mut ensemble, new, 2)?;
+            ensemble.run_for(3000)?;
+            ensemble.snapshot(old)?;
+            ensemble.fail_disk(old, operation, Fault::Crash);
+            ensemble.unblock();
+            ensemble.run_for(5000)?;
+            ensemble.recover()?;
+        }
+        Ok(())
+    };
+    holds(changing(), scenario, &[Bug::LoggedListDropped]);
 }
 
 /// The leader is removed from the ensemble. Its designated successor fails at the same moment.

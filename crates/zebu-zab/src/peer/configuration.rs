@@ -12,6 +12,17 @@ impl Peer {
         }
     }
 
+    /// Reports the newest configuration in this server's history. Call this if the history lacks the last proposed
+    /// configuration ([`Members::has_unlogged`]), before [`Peer::settled`] or [`Peer::truncated`] forgets it.
+    ///
+    /// Only one proposed configuration is saved, so the forgotten one may have replaced an earlier change that is in the
+    /// history. That change may be committed, and this server must not lead without a quorum of it.
+    pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
+        if config.version > self.config.members.committed().version {
+            self.config_proposed(config, out);
+        }
+    }
+
     pub(super) fn config_proposed(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if self.config.members.last_seen().version == config.version {
             return;
