@@ -88,6 +88,11 @@ const TOLERATED: &[Tolerated] = &[
         _reason: "zebu gives up its own connection for elections if that of the other server is there first",
     },
     Tolerated {
+        line: "SaslQuorumAuthServer - Failed to authenticate using SASL",
+        next: "java.net.SocketException",
+        _reason: "the same, when zebu had not read Java's last packet yet: the kernel then resets the connection",
+    },
+    Tolerated {
         line: "QuorumCnxManager - Exception handling connection",
         next: "",
         _reason: "the same, in a second line",
