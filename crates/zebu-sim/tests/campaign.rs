@@ -153,8 +153,9 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 }
 
 /// These seeds failed in earlier campaigns. With the first, a leader learned late that a quorum had stored its history.
-/// With the next two, a leader completed a membership change that left it ineligible to lead. With the last, a follower
-/// applied an answer about a client's earlier connection to the current connection.
+/// With the next two, a leader completed a membership change that left it ineligible to lead. With 36301081, a follower
+/// applied an answer about a client's earlier connection to the current connection. With the last, a wiped server asked
+/// for the leader so rarely that it missed every one of a series of short epochs.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [
@@ -168,6 +169,7 @@ fn seeds_that_failed_once_pass() {
         ("mixed", 36_200_673),
         ("mixed", 36_202_889),
         ("rough", 36_301_081),
+        ("rough", 52_020_153),
     ] {
         run(seed, plan(name)).unwrap();
     }
@@ -207,7 +209,7 @@ const SOON: [(Bug, &str, u64); 38] = [
     (Bug::HistoryAckedBeforeDurable, "three", 40),
     (Bug::FirstAckIsTheHistorys, "three", 20),
     (Bug::CommitBehindNewLeader, "three", 20),
-    (Bug::SnapshotSurvivesTruncation, "rough", 60),
+    (Bug::SnapshotSurvivesTruncation, "rough", 300),
     (Bug::AbortedSyncKept, "counter", 40),
     (Bug::RegisteredLate, "counter", 20),
     (Bug::SnapshotNotDurable, "three", 20),

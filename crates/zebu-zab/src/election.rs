@@ -34,8 +34,9 @@ const UNTRUSTED: Zxid = Zxid(-1);
 /// Format version of the notifications that zebu sends.
 const VERSION: i32 = 2;
 
-/// Maximum interval between notifications from an observer that is looking for a leader.
-const OBSERVER_REPEAT_MS_MAX: u64 = 1000;
+/// Maximum interval between notifications from a server that waits for the others to elect a leader: an observer, or a
+/// voter that may have lost data.
+const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 
 /// In a two-voter ensemble, how long a voter waits for the other's vote before leading alone. Applies only if the other
 /// voter is reachable but silent. A server that is just starting up replies much sooner.
@@ -65,8 +66,8 @@ pub struct ElectionTimes {
     pub repeat_ms_min: u64,
     /// Maximum interval between resends of a proposal (`zookeeper.fastleader.maxNotificationInterval`). The interval
     /// doubles with each resend up to this limit. Java ZooKeeper's limit is a minute, so a server that has been alone
-    /// for a long time is slow to discover others. Observers resend at least once a second, because nobody notifies
-    /// them when an election ends.
+    /// for a long time is slow to discover others. Servers that cannot vote resend at least once a second, because
+    /// nobody notifies them when an election ends.
     pub repeat_ms_max: u64,
     /// Time to wait for better proposals after a quorum has agreed (`finalizeWait`).
     pub finalize_ms: u64,
@@ -340,8 +341,8 @@ impl Election {
             return Some(self.decide());
         }
         if looking.repeat_at <= now {
-            let longest = if self.standing.is_observer {
-                self.times.repeat_ms_max.min(OBSERVER_REPEAT_MS_MAX)
+            let longest = if self.standing.is_observer || self.standing.last_zxid == UNTRUSTED {
+                self.times.repeat_ms_max.min(BYSTANDER_REPEAT_MS_MAX)
             } else {
                 self.times.repeat_ms_max
             };

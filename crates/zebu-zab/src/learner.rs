@@ -198,6 +198,11 @@ impl Learner {
         self.stage == Stage::Introduced
     }
 
+    /// Returns whether the leader's whole history and its epoch are durable.
+    pub(crate) const fn has_stored_history(&self) -> bool {
+        matches!(self.stage, Stage::Acknowledged | Stage::Broadcast)
+    }
+
     /// Returns whether the leader's tree is about to replace the history on disk.
     pub(crate) fn is_installing(&self) -> bool {
         self.stage == Stage::Installing
@@ -473,7 +478,7 @@ impl Learner {
         self.pending.push_back(proposal);
         // Save an epoch before appending any of its transactions. The log must never contain a later epoch than the
         // epoch files.
-        if matches!(self.stage, Stage::Acknowledged | Stage::Broadcast) {
+        if self.has_stored_history() {
             self.append(out);
         }
         true

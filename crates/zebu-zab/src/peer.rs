@@ -343,11 +343,13 @@ impl Peer {
     /// Reports that `currentEpoch` is durable.
     pub fn current_epoch_saved(&mut self, epoch: Epoch, now: Millis, out: &mut Effects) {
         self.own.current_epoch = epoch;
-        // Once `currentEpoch` has reached `acceptedEpoch`, this server has the leader's whole history, so its data can
-        // be trusted again.
-        self.is_untrusted &= epoch < self.own.accepted_epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
+        // The saved epoch alone does not restore trust. It is saved before its first transaction is logged, and the
+        // history may contain such transactions.
+        if self.as_learner().is_some_and(Learner::has_stored_history) {
+            self.is_untrusted = false;
+        }
     }
 
     /// Reports that the memory-only part of the history was lost. `current_epoch` is the epoch of the history on disk.

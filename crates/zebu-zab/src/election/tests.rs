@@ -288,16 +288,26 @@ fn an_observer_proposes_nobody_and_finds_the_leader() {
     let following = says(PeerState::Following, vote(3, 60), 2);
     assert_eq!(election.receive(Sid(1), &following, Millis(2), &mut out), FOLLOWS);
     assert_eq!(election.state(), PeerState::Observing);
+}
 
-    // No server notifies an observer of the end of an election, so an observer repeats its notification often.
-    let mut election = Election::new(Sid(7), members(), ElectionTimes::default(), standing);
-    election.look(standing, Millis(0), &mut out);
-    let mut at = Millis(0);
-    for _ in 0..20 {
-        let next = election.deadline().unwrap();
-        assert!(next.since(at) <= OBSERVER_REPEAT_MS_MAX);
-        at = next;
-        assert_eq!(election.tick(at, &mut out), None);
+/// Nobody announces the end of an election, so a server that takes no part in it has to keep asking.
+#[test]
+fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second() {
+    let observer = Standing {
+        is_observer: true,
+        ..standing(50)
+    };
+    for (sid, standing) in [(7, observer), (1, standing(UNTRUSTED.0))] {
+        let mut election = Election::new(Sid(sid), members(), ElectionTimes::default(), standing);
+        election.look(standing, Millis(0), &mut Vec::new());
+        let mut at = Millis(0);
+        for _ in 0..20 {
+            let (next, mut out) = (election.deadline().unwrap(), Vec::new());
+            assert!(next.since(at) <= 1000);
+            at = next;
+            assert_eq!(election.tick(at, &mut out), None);
+            assert!(out.iter().any(|outgoing| outgoing.to == Sid(2)));
+        }
     }
 }
 

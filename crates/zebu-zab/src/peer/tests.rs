@@ -292,6 +292,43 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
+/// The history ends with a proposal of the leader's own epoch, which is logged only after that epoch is saved.
+#[test]
+fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
+    let own = OwnHistory {
+        accepted_epoch: Epoch(8),
+        current_epoch: Epoch(0),
+        last_zxid: Zxid::ZERO,
+    };
+    let (epoch, tree, proposed) = (Epoch(8), Zxid(7 << 32 | 5), Zxid(8 << 32 | 1));
+    let (mut peer, mut out, now) = (meets_leader_of(8, own, true), Vec::new(), Millis(2));
+    peer.leader_connected(now, &mut out);
+    let (protocol_version, txn) = (0x10000, Bytes::from_static(&[0; 64]));
+    let info = LeaderMessage::LeaderInfo {
+        epoch,
+        protocol_version,
+    };
+    peer.leader_said(info, None, now, &mut out);
+    peer.leader_said(LeaderMessage::Snap { zxid: tree }, None, now, &mut out);
+    peer.snapshot_loaded(tree, now, &mut out);
+    peer.leader_said(LeaderMessage::Proposal { zxid: proposed, txn }, None, now, &mut out);
+    peer.leader_said(LeaderMessage::NewLeader { epoch, config: None }, None, now, &mut out);
+    peer.snapshot_installed(&mut out);
+    peer.flushed(tree, &mut out);
+    let saves = |out: &Effects| {
+        let save = Effect::Learn(LearnerEffect::SaveCurrentEpoch(epoch));
+        out.iter().filter(|effect| **effect == save).count()
+    };
+    assert_eq!(saves(&out), 1, "{out:?}");
+    peer.current_epoch_saved(epoch, now, &mut out);
+    assert!(!peer.is_trusted());
+
+    peer.flushed(proposed, &mut out);
+    assert_eq!(saves(&out), 2, "{out:?}");
+    peer.current_epoch_saved(epoch, now, &mut out);
+    assert!(peer.is_trusted());
+}
+
 /// Returns server 1 after it has learned that server 3 is leading and server 2 is following. Both report `epoch`.
 fn meets_leader_of(epoch: i64, own: OwnHistory, is_untrusted: bool) -> Peer {
     let config = PeerConfig {
