@@ -21,7 +21,7 @@ const NAMES_MAX: usize = 5;
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
-const KNOWN: [&str; 10] = [
+const KNOWN: [&str; 9] = [
     "acceptedEpoch",
     "currentEpoch",
     "acceptedEpoch.tmp",
@@ -30,7 +30,6 @@ const KNOWN: [&str; 10] = [
     "zebu.lock",
     "zebu.newest-log",
     "zebu.expected-log",
-    "zebu.refilling",
     ".lock",
 ];
 
@@ -77,6 +76,8 @@ struct Contents {
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
+    /// The file that marks an unfinished copy of a leader's data.
+    refills: Vec<String>,
     unknown: Vec<String>,
     /// Files that do not belong to the owner of the directory.
     foreign: Vec<String>,
@@ -184,6 +185,8 @@ impl Contents {
             &mut self.cuts
         } else if name.starts_with("zebu-tmp.") || name.ends_with(".zebu-tmp") {
             &mut self.temporary
+        } else if name == "zebu.refilling" {
+            &mut self.refills
         } else if KNOWN.contains(&name.as_str()) {
             return;
         } else {
@@ -218,6 +221,11 @@ impl Contents {
             &self.empty_snapshots,
             "empty snapshots",
             "a full disk or a crash has left them; they contain nothing, and servers skip them",
+        );
+        warn(
+            &self.refills,
+            "the copy of the leader's data is not complete",
+            "this server does not vote until a leader has sent it everything; keep a quorum of the others running",
         );
         warn(
             &self.unknown,
@@ -408,9 +416,14 @@ mod tests {
             "version-2/log.1.bak",
             "version-2/notes.txt",
             "version-2/cut-from-log.1-at-16",
+            "version-2/zebu.refilling",
         ];
         let expected = [
             (Severity::Warning, "version-2: empty snapshots: snapshot.5.empty"),
+            (
+                Severity::Warning,
+                "version-2: the copy of the leader's data is not complete: zebu.refilling",
+            ),
             (
                 Severity::Warning,
                 "version-2: files that belong to no ZooKeeper server: log.1.bak, notes.txt",
