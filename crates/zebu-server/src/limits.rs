@@ -36,8 +36,8 @@ const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
 /// Minimum number of bytes that a connection must transfer between periodic checks. While the server-wide total exceeds
 /// [`UNSENT_BYTES_TOTAL_MAX`], slower connections are considered stalled.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// Maximum backlog of output that is produced whether or not the client reads it: events and some replies. A connection
-/// that exceeds it is closed, because a client this far behind recovers faster by reconnecting. Values shared with the
+/// Maximum unsent bytes per connection. Events and some replies pile up even if the client stops reading. Above this
+/// limit, the server closes the connection, because the client recovers faster by reconnecting. Values shared with the
 /// tree do not count.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed

@@ -33,7 +33,7 @@ impl AclTable {
         }
     }
 
-    /// Increments the reference count of the ACL `list`, and returns its id.
+    /// Records one more use of `list`, and returns its id.
     pub(crate) fn acquire(&mut self, list: &AclList) -> u32 {
         if list.is_open() {
             return OPEN;

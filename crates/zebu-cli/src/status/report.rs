@@ -201,8 +201,8 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server lags behind the leader's zxid from the first query. Returns `None` if
-    /// there is no leader, or if the server has no transaction from the leader's epoch yet.
+    /// Returns how many transactions a server at `zxid` is missing, compared with what the leader had when it was first
+    /// queried. Returns `None` if there is no leader, or if the server has no transaction from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();
