@@ -98,7 +98,7 @@ impl<O: Outside> Member<O> {
         said: Vec<LeaderMessage<Bytes>>,
     ) -> Result<(), Stopped> {
         // Pass consecutive proposals and commits to the peer in one batch.
-        let mut run = Vec::new();
+        let mut run = Vec::with_capacity(said.len());
         for message in said {
             let config = config_text(&message);
             match message {
@@ -300,7 +300,7 @@ impl<O: Outside> Member<O> {
 
     /// Returns the sessions whose clients were active on this server or its observers since the last ping.
     fn active_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         let heard_of = self.node.heard_of(now);
         let mut sessions: Vec<SessionTouch> = heard_of
             .map(|(session, timeout_ms)| SessionTouch {

@@ -403,7 +403,7 @@ impl<O: Outside> Member<O> {
         self.tick(out)?;
         self.watch_room(out)?;
         self.watch_log(out)?;
-        self.leave_leader(out.host().now().mono);
+        self.leave_leader(out.host().mono());
         self.propose(out)?;
         self.forward(out);
         // Send the proposals now, so that the learners log them while this server does.
@@ -416,7 +416,7 @@ impl<O: Outside> Member<O> {
     }
 
     fn tick(&mut self, out: &mut O) -> Result<(), Stopped> {
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         let due = self.ensemble_deadline();
         let first = due.map_or(self.next_tick, |due| due.min(self.next_tick));
         if first > now {
@@ -437,7 +437,7 @@ impl<O: Outside> Member<O> {
         if self.has(Fault::JudgesAfterPause) {
             self.tick_each(out.host());
         }
-        if out.host().now().mono >= self.next_tick {
+        if out.host().mono() >= self.next_tick {
             self.next_tick = self.node.expire(out.host());
         }
         Ok(())
@@ -519,9 +519,15 @@ impl<O: Outside> Member<O> {
     /// Reports the result of an effect to the peer while other effects are still being carried out. New effects are
     /// queued after the existing ones.
     pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
-        self.effects.extend(self.spare.drain(..));
+        if self.effects.is_empty() {
+            // Exchange the buffers, which is faster than moving thousands of effects.
+            let effects = VecDeque::from(core::mem::take(&mut self.spare));
+            self.spare = core::mem::replace(&mut self.effects, effects).into();
+        } else {
+            self.effects.extend(self.spare.drain(..));
+        }
         self.inform_node();
         while let Some(read) = self.peer.next_log_read() {
             out.read_log(read);
@@ -564,7 +570,7 @@ impl<O: Outside> Member<O> {
             self.made_way_at = None;
             return Ok(());
         }
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         let leader = self.peer.as_leader();
         let has_follower = leader.is_some_and(|leader| leader.synced().any(|(_, is_observer)| !is_observer));
         let is_handing_over = leader.is_some_and(Leader::is_handing_over);
@@ -614,7 +620,7 @@ impl<O: Outside> Member<O> {
             return Ok(());
         }
         self.ending = Some(Ending {
-            leaves_by: out.host().now().mono.plus(LAST_ANSWERS_MS_MAX),
+            leaves_by: out.host().mono().plus(LAST_ANSWERS_MS_MAX),
             has_left: false,
         });
         self.release_early_clients(out);

@@ -51,7 +51,7 @@ impl<O: Outside> Member<O> {
         let Some(port) = self.config.observer_master_port.filter(|_| self.peer.is_observer()) else {
             return leader_route(members, leader).into_iter().collect();
         };
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         let since = *self.master.absent_since.get_or_insert(now);
         let mut routes = masters(members.committed(), leader, port, self.master.last, |end| {
             out.random_below(end)

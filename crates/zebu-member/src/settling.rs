@@ -52,9 +52,9 @@ impl<O: Outside> Member<O> {
         // `Observer.waitForObserverElectionDelay`.
         let not_before = self.peer.is_observer().then(|| {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
-            out.host().now().mono.plus(delay_ms)
+            out.host().mono().plus(delay_ms)
         });
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
             // Another server has been leader since this server's last handover, so allow a new handover if the disk is
             // nearly full.
@@ -72,7 +72,7 @@ impl<O: Outside> Member<O> {
         let Duty::Settling(settling) = &mut self.duty else {
             return Ok(());
         };
-        let now = out.host().now().mono;
+        let now = out.host().mono();
         if settling.not_before.is_some_and(|at| at > now) {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl<O: Outside> Member<O> {
         // If this server's disk is nearly full, another server should lead.
         self.peer.yield_leadership(!out.host().has_room());
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
-        let read_only_at = out.host().now().mono.plus(grace_ms);
+        let read_only_at = out.host().mono().plus(grace_ms);
         self.duty = Duty::Looking(Looking {
             read_only_at: self.config.read_only_mode.then_some(read_only_at),
         });
@@ -168,7 +168,7 @@ impl<O: Outside> Member<O> {
     /// Stops serving clients.
     pub(crate) fn stop_serving(&mut self, out: &mut O) {
         if self.role != MemberRole::Looking {
-            self.early_clients.leader_lost(out.host().now().mono);
+            self.early_clients.leader_lost(out.host().mono());
         }
         self.role = MemberRole::Looking;
         out.note(Event::Role(MemberRole::Looking));

@@ -1,6 +1,6 @@
 //! The interface between the node and its host server, which provides the applied state, the log and reply delivery.
 
-use zebu_proto::Zxid;
+use zebu_proto::{Millis, Zxid};
 use zebu_tree::Divergence;
 
 use crate::connection::{ConnId, Connection, Outputs};
@@ -29,6 +29,11 @@ pub trait Host {
 
     /// Returns the current time.
     fn now(&self) -> Now;
+
+    /// Returns the time on the monotonic clock. A host may override this to avoid reading the wall clock.
+    fn mono(&self) -> Millis {
+        self.now().mono
+    }
 
     /// Gives `act` shared access to the applied state. Other threads may read it at the same time.
     fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Self::Outputs) -> R) -> R;

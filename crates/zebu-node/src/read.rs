@@ -381,6 +381,7 @@ impl Replica {
     }
 
     /// Returns the node, if it exists and the client may read it.
+    #[inline]
     fn readable<C>(&self, reader: &Reader<'_, C>, path: &str) -> Result<NodeView<'_>, Refusal> {
         let node = self.tree.node(path).ok_or(ErrorCode::NoNode)?;
         check(&node, Perms::READ, reader.ids)?;

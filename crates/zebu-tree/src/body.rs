@@ -182,6 +182,7 @@ impl<'a> Body<'a> {
     }
 
     /// Reads only the name.
+    #[inline]
     pub(crate) fn decode_name(bytes: &'a [u8]) -> &'a [u8] {
         let children_bytes = if bytes[0] & HAS_CHILDREN == 0 { 0 } else { 24 };
         Rest(&bytes[1 + children_bytes..]).short_bytes()
@@ -261,8 +262,12 @@ fn put_pair(out: &mut Vec<u8>, first: i64, second: i64) {
     let len = |number: i64| (64 - number.leading_zeros()).div_ceil(8).to_le_bytes()[0];
     let (first_len, second_len) = (len(first), len(second));
     out.push(first_len | second_len << 4);
-    out.extend_from_slice(&first.to_le_bytes()[..usize::from(first_len)]);
-    out.extend_from_slice(&second.to_le_bytes()[..usize::from(second_len)]);
+    for (number, len) in [(first, first_len), (second, second_len)] {
+        // Writing all eight bytes and removing the excess is faster than a copy of variable length.
+        let end = out.len() + usize::from(len);
+        out.extend_from_slice(&number.to_le_bytes());
+        out.truncate(end);
+    }
 }
 
 fn put_number(out: &mut Vec<u8>, mut number: u64) {

@@ -86,6 +86,7 @@ impl Heap {
     }
 
     /// Returns the bytes of a block, including the padding at its end.
+    #[inline]
     pub(crate) fn bytes(&self, block: Block) -> &[u8] {
         if block.0 & LARGE != 0 {
             return self.large[(block.0 & !LARGE) as usize].as_deref().unwrap_or_default();

@@ -227,6 +227,7 @@ impl Tree {
 
     /// Returns the node at `path`. The empty string and `/` both denote the root.
     #[must_use]
+    #[inline]
     pub fn node(&self, path: &str) -> Option<NodeView<'_>> {
         let slot = self.find(path)?;
         let body = self.nodes.body(slot);

@@ -517,7 +517,12 @@ impl Learner {
     }
 
     fn next_to_commit(&self) -> Zxid {
-        let next = self.pending.partition_point(|proposal| proposal.zxid <= self.committed);
+        let is_committed = |proposal: &Proposal| proposal.zxid <= self.committed;
+        // Committed proposals stay pending only during synchronization, so the search is rarely needed.
+        let next = match self.pending.front().is_some_and(is_committed) {
+            true => self.pending.partition_point(is_committed),
+            false => 0,
+        };
         self.pending.get(next).map_or(Zxid(-1), |proposal| proposal.zxid)
     }
 

@@ -171,6 +171,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Same as [`Reader::buffer`].
+    #[inline]
     pub fn string(&mut self, field: &'static str) -> Result<Option<Cow<'a, str>>, DecodeError> {
         Ok(self.buffer(field)?.map(text))
     }

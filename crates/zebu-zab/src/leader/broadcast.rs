@@ -124,10 +124,14 @@ impl Leader {
                     learner.activations.extend(new_leader.map(|leader| (zxid, leader)));
                     continue;
                 }
-                let txn = proposal.txn.clone();
+                let txn = || proposal.txn.clone();
                 let message = match (learner.is_observer, new_leader) {
-                    (true, None) => LeaderMessage::Inform { zxid, txn },
-                    (true, Some(leader)) => LeaderMessage::InformAndActivate { zxid, leader, txn },
+                    (true, None) => LeaderMessage::Inform { zxid, txn: txn() },
+                    (true, Some(leader)) => LeaderMessage::InformAndActivate {
+                        zxid,
+                        leader,
+                        txn: txn(),
+                    },
                     (false, new_leader) => commit_of(zxid, new_leader),
                 };
                 out.push(LeaderEffect::Send(*id, message).into());
