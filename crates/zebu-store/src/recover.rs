@@ -178,8 +178,10 @@ impl Store {
         self.remove_unfinished_snapshots()?;
         self.rejoin(&log, &mut recovered.rejoined)?;
         self.cut_tails(&log, tails, &mut recovered.cuts)?;
-        self.sync_files(&log, recovered.snapshot.as_ref())?;
         let new = recovered.snapshot.is_none() && recovered.txns == 0;
+        if !(new && self.is_new()) {
+            self.sync_files(&log, recovered.snapshot.as_ref())?;
+        }
         let is_refilling = self.review_refill(may_start_new)?;
         recovered.trustworthy = may_start_new || !new && !is_refilling;
         Ok(recovered)

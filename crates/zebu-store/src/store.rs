@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zebu_proto::Zxid;
 
 use crate::log::ReadRules;
+use crate::page_cache::CachedFiles;
 use crate::{
     Disk, DiskLock, LogFile, LogIterator, LogWriter, SnapshotFile, SnapshotWriter, StoreError, StoreOptions, layout,
 };
@@ -29,6 +30,8 @@ pub(crate) struct Shared {
     pub(crate) options: StoreOptions,
     pub(crate) snapshot_dir: PathBuf,
     pub(crate) log_dir: PathBuf,
+    is_new: bool,
+    pub(crate) cached: CachedFiles,
     /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
     /// them again.
     trusted: Mutex<BTreeSet<PathBuf>>,
@@ -36,6 +39,24 @@ pub(crate) struct Shared {
     /// also serializes writes to `zebu.expected-log`.
     expected_log: Mutex<Option<Zxid>>,
     locks: Vec<Box<dyn DiskLock>>,
+}
+
+/// The directories of a store whose entries may not be durable yet: see [`Store::open_unsynced`].
+#[derive(Debug)]
+#[must_use = "a power failure can lose the directories until they are synced"]
+pub struct UnsyncedDirs {
+    disk: Arc<dyn Disk>,
+    dirs: Vec<PathBuf>,
+}
+
+impl UnsyncedDirs {
+    /// Makes the directories' entries durable.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn sync(self) -> Result<(), StoreError> {
+        self.dirs.iter().try_for_each(|dir| sync_parents(&*self.disk, dir))
+    }
 }
 
 /// Sizes of the data on disk, for the four-letter command `dirs`.
@@ -55,14 +76,39 @@ impl Store {
     /// If a directory is locked by another process, contains files that belong in the other directory, or is missing
     /// and may not be created. Also if the disk fails.
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Self, StoreError> {
+        Self::open_with(disk, options, None)
+    }
+
+    /// Like [`Store::open`], but does not sync the directories' own entries, so that the caller can do other work while
+    /// it waits for the disk. The caller must sync the returned [`UnsyncedDirs`] before it writes any data.
+    ///
+    /// # Errors
+    /// Same as [`Store::open`].
+    pub fn open_unsynced(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(Self, UnsyncedDirs), StoreError> {
+        let mut dirs = Vec::new();
+        let store = Self::open_with(disk.clone(), options, Some(&mut dirs))?;
+        Ok((store, UnsyncedDirs { disk, dirs }))
+    }
+
+    /// Opens the store. If `unsynced` is given, adds the directories to it instead of syncing their entries.
+    fn open_with(
+        disk: Arc<dyn Disk>,
+        options: StoreOptions,
+        mut unsynced: Option<&mut Vec<PathBuf>>,
+    ) -> Result<Self, StoreError> {
         let snapshot_dir = options.data_dir.join(layout::VERSION_DIR);
         let log_dir = options.log_dir.join(layout::VERSION_DIR);
         let mut dirs = vec![&snapshot_dir];
         if log_dir != snapshot_dir {
             dirs.push(&log_dir);
         }
+        let mut is_new = unsynced.is_some();
         for dir in &dirs {
-            make_dir(&*disk, dir, options.auto_create_dir)?;
+            is_new &= make_dir(&*disk, dir, options.auto_create_dir)?;
+            match &mut unsynced {
+                Some(unsynced) => unsynced.push((*dir).clone()),
+                None => sync_parents(&*disk, dir)?,
+            }
         }
         let mut locks = Vec::new();
         for dir in &dirs {
@@ -79,6 +125,8 @@ impl Store {
             options,
             snapshot_dir,
             log_dir,
+            is_new,
+            cached: CachedFiles::default(),
             trusted: Mutex::default(),
             expected_log: Mutex::default(),
             locks,
@@ -98,6 +146,13 @@ impl Store {
     #[must_use]
     pub fn is_exclusive(&self) -> bool {
         self.shared.locks.iter().all(|lock| lock.is_exclusive())
+    }
+
+    /// Returns whether [`Store::open_unsynced`] has created all directories of this store. If so, there is nothing to
+    /// recover.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.shared.is_new
     }
 
     /// The options with which the store was opened.
@@ -245,19 +300,24 @@ impl Shared {
     }
 }
 
-/// Creates `dir` if necessary, and makes its directory entry durable.
-///
-/// The entry is synced even if the directory already exists. The process that created it may have crashed before
-/// syncing, and losing the entry would lose the whole directory.
-fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<(), StoreError> {
+/// Creates `dir` if necessary. Returns whether it was missing.
+fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<bool, StoreError> {
     let exists = disk.exists(dir).map_err(|error| StoreError::io("access", dir, error))?;
     if !exists && !create {
         return Err(StoreError::MissingDirectory { path: dir.into() });
     }
-    let create = |error| StoreError::io("create", dir, error);
     if !exists {
-        disk.create_dir_all(dir).map_err(create)?;
+        disk.create_dir_all(dir)
+            .map_err(|error| StoreError::io("create", dir, error))?;
     }
+    Ok(!exists)
+}
+
+/// Makes the directory entries of `dir` and its ancestors durable.
+///
+/// The entries are synced even if the directory existed before. The process that created it may have crashed before
+/// syncing, and losing an entry would lose the whole directory.
+fn sync_parents(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     for parent in dir.ancestors().skip(1) {
         let parent = if parent.as_os_str().is_empty() {
             Path::new(".")
@@ -269,7 +329,7 @@ fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<(), StoreError>
             // A server without read permission for a directory cannot have created a file in it, so there is nothing to
             // sync.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-            Err(error) => return Err(create(error)),
+            Err(error) => return Err(StoreError::io("create", dir, error)),
         }
     }
     Ok(())

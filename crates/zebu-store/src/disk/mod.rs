@@ -76,6 +76,10 @@ pub trait Disk: Debug + Send + Sync {
     /// # Errors
     /// [`io::ErrorKind::WouldBlock`] if another process, or another store in this process, holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
+
+    /// Advises the operating system to remove a file from its page cache. The file's contents do not change, so errors
+    /// are ignored.
+    fn evict(&self, _path: &Path) {}
 }
 
 /// An open file. Offsets are in bytes from the start of the file.

@@ -129,6 +129,13 @@ impl Disk for RealDisk {
             is_exclusive,
         }))
     }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, path: &Path) {
+        if let Ok(file) = File::open(path) {
+            let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        }
+    }
 }
 
 impl DiskFile for RealFile {

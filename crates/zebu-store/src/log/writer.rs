@@ -32,6 +32,8 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// | 256 KiB | 112, 190 | 118, 260 | 141, 420 | 175, 570 |
 /// | 1 MiB | 115, 195 | 125, 200 | 142, 865 | 175, 945 |
 const ZERO_STEP_BYTES: u64 = 256 << 10;
+/// The first step in a file is smaller, because its first write also waits for the creation of the file.
+const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
 
 /// Appends transactions to the end of the log.
 ///
@@ -246,6 +248,7 @@ impl LogWriter {
         let Some(open) = self.open.take() else {
             return Ok(());
         };
+        self.store.cached.add(self.last, open.path.clone());
         let end = open.position + MARK_BYTES_U64;
         if open.size > end {
             let cut = open.file.set_len(end);
@@ -267,7 +270,11 @@ impl OpenLog {
             let used = end + MARK_BYTES_U64;
             self.extend(used, prealloc)?;
             if used > self.zeroed {
-                let step_end = used.next_multiple_of(ZERO_STEP_BYTES).min(self.size);
+                let step = match used <= FIRST_ZERO_STEP_BYTES {
+                    true => FIRST_ZERO_STEP_BYTES,
+                    false => ZERO_STEP_BYTES,
+                };
+                let step_end = used.next_multiple_of(step).min(self.size);
                 let zeros = usize::try_from(step_end - used).unwrap_or(0);
                 buffer.resize(buffer.len() + zeros, 0);
                 self.zeroed = step_end;

@@ -104,6 +104,8 @@ impl SnapshotWriter {
         self.unfinished = false;
         self.store.sync_dir(dir)?;
         self.store.trust(&path);
+        self.store.cached.add(self.zxid, path.clone());
+        self.store.cached.evict_before(&*self.store.disk, self.zxid);
         Ok(SnapshotFile {
             zxid: self.zxid,
             compression: self.store.options.compression,
