@@ -1,6 +1,6 @@
 //! The monotonic clock and the wall clock.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use zebu_node::Now;
 use zebu_proto::{Millis, WallMillis};
@@ -26,6 +26,23 @@ impl Clock {
             wall: wall(),
         }
     }
+}
+
+/// Waits for `duration`. Returns immediately if the duration is zero, whereas a timer would wait for the next tick of
+/// its millisecond clock.
+pub(crate) async fn pause(duration: Duration) {
+    if !duration.is_zero() {
+        tokio::time::sleep(duration).await;
+    }
+}
+
+/// Like [`pause`], but also exact for durations below a millisecond, which occupy a thread.
+pub(crate) async fn pause_exactly(duration: Duration) {
+    if duration.is_zero() || duration >= Duration::from_millis(1) {
+        return pause(duration).await;
+    }
+    // The only possible error is that the runtime is shutting down.
+    let _ = tokio::task::spawn_blocking(move || std::thread::sleep(duration)).await;
 }
 
 /// Milliseconds since 1970.

@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
+use std::thread::{self, Thread};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, MutexGuard};
 use zebu_node::{ClientRequests, ConnId, LogBatch, Node, PendingConnect, RestoreStep};
 
 use crate::activity::{self, Activity};
@@ -71,12 +72,13 @@ impl NodeEvent {
 /// The queue cannot grow without bound, because the numbers of connections and of requests in flight are limited.
 pub(crate) struct NodeQueue {
     waiting: Mutex<Waiting>,
-    arrived: Condvar,
 }
 
 struct Waiting {
     clients: VecDeque<NodeEvent>,
     others: Vec<NodeEvent>,
+    /// The reader, while it sleeps. Parking a thread costs less than a condition variable.
+    sleeper: Option<Thread>,
 }
 
 impl Waiting {
@@ -91,24 +93,33 @@ impl NodeQueue {
             waiting: Mutex::new(Waiting {
                 clients: VecDeque::new(),
                 others: Vec::new(),
+                sleeper: None,
             }),
-            arrived: Condvar::new(),
         }
     }
 
     /// Adds an event, and wakes the reader if it is sleeping.
     pub(crate) fn push(&self, event: NodeEvent) {
         let mut waiting = self.waiting.lock();
-        // Wake the reader only if the queue was empty, because otherwise it is not sleeping.
-        let may_sleep = waiting.is_empty();
+        let sleeper = waiting.sleeper.take();
         match event.client_work() {
             Some(_) => waiting.clients.push_back(event),
             None => waiting.others.push(event),
         }
         drop(waiting);
-        if may_sleep {
-            self.arrived.notify_one();
+        if let Some(sleeper) = sleeper {
+            sleeper.unpark();
         }
+    }
+
+    /// Makes the node thread run a step, although nothing has happened.
+    pub(crate) fn wake(&self) {
+        self.push(NodeEvent::Inspect(Box::new(|_| {})));
+    }
+
+    /// Returns whether the reader is waiting in [`NodeQueue::take`]. If so, it has handled all earlier events.
+    pub(crate) fn is_reader_asleep(&self) -> bool {
+        self.waiting.lock().sleeper.is_some()
     }
 
     /// Returns whether the queue is empty.
@@ -133,7 +144,9 @@ impl NodeQueue {
         let mut waiting = self.waiting.lock();
         if waiting.is_empty() && !timeout.is_zero() {
             activity::begin(Activity::Idle);
-            self.arrived.wait_for(&mut waiting, timeout);
+            waiting.sleeper = Some(thread::current());
+            MutexGuard::unlocked(&mut waiting, || thread::park_timeout(timeout));
+            waiting.sleeper = None;
         }
         std::mem::swap(&mut waiting.others, batch);
         let mut work = 0;

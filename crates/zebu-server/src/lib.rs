@@ -71,6 +71,7 @@ mod listeners;
 mod log_thread;
 mod long_lists;
 mod metrics;
+mod node_start;
 mod node_thread;
 mod node_times;
 mod outbox;

@@ -100,7 +100,7 @@ fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<Lo
         if !flush(shared, writer, &batch) {
             return;
         }
-        shared.queue.push(NodeEvent::Logged(batch));
+        shared.tell_node(batch.len(), NodeEvent::Logged(batch));
     }
 }
 

@@ -1,16 +1,18 @@
 //! The thread that owns the node, which handles sessions and turns write requests into transactions. The thread takes
 //! events from its queue, and gives the node access to the clients, the applied state and the log.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, MutexGuard};
 use zebu_node::{
     Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Punctuality, Replica, RestoreStep, Stopped, WatchTable,
 };
 use zebu_proto::{Millis, Zxid};
 use zebu_tree::Tree;
 
+use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
 use crate::events::{NodeEvent, RestoreRequest, ServerNode};
 use crate::leftovers;
@@ -18,7 +20,7 @@ use crate::log_thread::Log;
 use crate::node_times::NodeTimes;
 use crate::replies::Replies;
 use crate::restore::RestoreSteps;
-use crate::shared::Shared;
+use crate::shared::{Shared, Shortcut};
 use crate::snapshots::{self, Snapshots};
 
 /// If this process was paused for at least this many milliseconds, a warning is logged.
@@ -34,7 +36,7 @@ const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// Drives the node. A standalone server uses [`Alone`]. An ensemble member uses a driver that also communicates with
 /// the other servers.
-pub(crate) trait Driver {
+pub(crate) trait Driver: Send + 'static {
     /// Returns the node.
     fn node(&self) -> &ServerNode;
 
@@ -75,36 +77,97 @@ pub(crate) trait Driver {
 }
 
 /// Runs the node thread until the server stops.
-pub(crate) fn run(shared: &Arc<Shared>, mut driver: impl Driver) {
+pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
+    let seat = Arc::new(Mutex::new(Seat {
+        driver: Some(driver),
+        asleep_until: Millis(0),
+        has_failed: false,
+    }));
+    let mut held = seat.lock();
+    let _ = shared.shortcut.set(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
     // Ignore the result: `Stopped` means that the reason has already been recorded and that no more requests are
     // acknowledged.
-    let _ = serve(shared, &mut driver).and_then(|()| finish(shared, &mut driver));
-    let mut host = driver.end();
+    let _ = serve(shared, &mut held).and_then(|()| finish(shared, held.driver()));
+    end(shared, held.driver.take().expect("the driver is taken only here").end());
+}
+
+/// Stops the log and the snapshots. This is the last thing that the node thread does.
+pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     host.log.stop();
     host.snapshots.stop();
     // No more replies will be sent, so connections can stop waiting for them.
     shared.node_has_ended();
 }
 
+/// The driver, behind the lock that the node thread holds whenever it is awake.
+struct Seat<D> {
+    /// `None` once the node thread is ending.
+    driver: Option<D>,
+    /// The time at which the node thread wakes up by itself.
+    asleep_until: Millis,
+    /// Whether a step on another thread has failed or panicked. No further step may follow.
+    has_failed: bool,
+}
+
+impl<D> Seat<D> {
+    const fn driver(&mut self) -> &mut D {
+        self.driver.as_mut().expect("no step follows the end of the driver")
+    }
+}
+
 /// Handles events until the server has to stop.
-fn serve(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
+fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Result<(), Stopped> {
     let mut events = Vec::new();
-    driver.begin()?;
-    while !handle_all(shared, driver, &mut events)? {
-        let deadline = driver.deadline();
+    seat.driver().begin()?;
+    while !handle_all(shared, seat.driver(), &mut events)? {
+        let deadline = next_step(seat.driver());
         let since = shared.clock.mono();
-        let wait = match driver.host().replies.has_more() {
-            true => Duration::ZERO,
-            false => Duration::from_millis(deadline.since(since)),
-        };
-        shared.queue.take(&mut events, wait);
-        let late_ms = shared.clock.mono().since(deadline.max(since));
+        let wait = Duration::from_millis(deadline.since(since));
+        seat.asleep_until = deadline;
+        let woken = MutexGuard::unlocked(seat, || {
+            shared.queue.take(&mut events, wait);
+            shared.clock.mono()
+        });
+        if seat.has_failed {
+            return Err(Stopped);
+        }
+        let late_ms = woken.since(deadline.max(since));
         if late_ms >= PAUSE_MS_MIN {
             shared.stats.node.pause_ms.add(late_ms, 1);
         }
         warn_after_pause(late_ms);
     }
     Ok(())
+}
+
+/// Returns the time at which the next step is due, even without an event.
+fn next_step(driver: &mut impl Driver) -> Millis {
+    match driver.host().replies.has_more() {
+        true => Millis(0),
+        false => driver.deadline(),
+    }
+}
+
+impl<D: Driver> Shortcut for Mutex<Seat<D>> {
+    fn try_handle(&self, shared: &Shared, event: NodeEvent) -> Option<NodeEvent> {
+        let Some(mut seat) = self.try_lock() else {
+            return Some(event);
+        };
+        // An unlocked seat is not enough: the node thread may have taken earlier events, and be about to lock it. Leave
+        // deadlines to the node thread too, because it reads what has arrived before it acts on them.
+        let until = seat.asleep_until;
+        if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
+            return Some(event);
+        }
+        let _handling = activity::during(Activity::HandleEvents);
+        // Set the flag first, so that it also stays set after a panic.
+        seat.has_failed = true;
+        seat.has_failed = handle_all(shared, seat.driver(), &mut vec![event]).is_err();
+        if seat.has_failed || next_step(seat.driver()) < until {
+            shared.queue.wake();
+        }
+        None
+    }
 }
 
 /// Handles a batch of events and all work that results from it. Returns whether the server has to stop.
@@ -282,7 +345,7 @@ impl Driver for Alone {
     fn turn(&mut self) -> Result<(), Stopped> {
         let (node, host) = (&mut self.node, &mut self.host);
         node.refuse_writes(!host.has_room());
-        let (due, now) = (self.next_expiry, host.now().mono);
+        let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
             // Report to the node that other threads served the clients while this thread waited for the disk.
@@ -420,6 +483,10 @@ impl Host for ServerHost {
         self.shared.clock.now()
     }
 
+    fn mono(&self) -> Millis {
+        self.shared.clock.mono()
+    }
+
     fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Replies) -> R) -> R {
         let replica = self.shared.replica.read();
         act(&replica, &mut self.replies)
@@ -502,5 +569,45 @@ impl Host for ServerHost {
         let Expired { session, timeout_ms } = expired;
         tracing::info!(%session, timeout_ms, "session expired");
         self.shared.stats.sessions_expired.add(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+    use std::thread;
+
+    use super::*;
+    use crate::{Config, Server};
+
+    #[test]
+    fn events_that_take_the_shortcut_never_overtake_queued_events() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        let (report, handled) = channel();
+        let event = |number: u32| {
+            let report = report.clone();
+            NodeEvent::Inspect(Box::new(move |_| {
+                report.send((number, thread::current().id())).unwrap()
+            }))
+        };
+        let (mut rounds, mut shortcuts) = (0, 0);
+        while rounds < 1000 || shortcuts == 0 {
+            rounds += 1;
+            server.shared.tell_node(1, event(1));
+            server.shared.queue.push(event(2));
+            // Vary the delay, so that the next event finds the node thread at different stages of waking up.
+            (0..rounds % 500).for_each(|_| std::hint::spin_loop());
+            server.shared.tell_node(1, event(3));
+            for expected in 1..=3 {
+                let (number, thread) = handled.recv().unwrap();
+                assert_eq!(number, expected);
+                shortcuts += u32::from(thread == thread::current().id());
+            }
+            while rounds >= 1000 && !server.shared.queue.is_reader_asleep() {
+                thread::yield_now();
+            }
+        }
+        server.stop();
     }
 }

@@ -133,6 +133,10 @@ pub(crate) enum Flushed {
 /// a long child list would monopolize the thread until the list is complete.
 const WRITTEN_AT_ONCE_MAX: usize = 1 << 20;
 
+/// A longer reply counts toward the memory limits immediately. Shorter replies are counted together, because all threads
+/// compete for the one counter.
+const COUNTED_AT_ONCE_BYTES: usize = 16 << 10;
+
 /// Maximum size of a buffer that is kept for reuse.
 const POOLED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of buffers that each thread keeps for reuse.
@@ -212,19 +216,19 @@ impl Outbox {
     }
 
     /// Keeps the reply appended after `mark` if there is memory for its `bytes`; otherwise removes it. Returns whether
-    /// the reply was kept.
+    /// the reply was kept. After the last reply, call [`Outbox::count`].
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
-        if fits {
-            self.count(queue, limits);
-        } else {
+        if !fits {
             queue.rope.rollback(mark);
+        } else if bytes > COUNTED_AT_ONCE_BYTES {
+            self.count(queue, limits);
         }
         fits
     }
 
     /// Updates the number of unsent bytes in the server-wide memory limits.
-    fn count(&self, queue: &mut Queue, limits: &Limits) {
+    pub(crate) fn count(&self, queue: &mut Queue, limits: &Limits) {
         let mut copied = queue.rope.copied();
         let mut shared = queue.rope.len() - copied;
         match self.writes_shared.load(Ordering::Relaxed) {

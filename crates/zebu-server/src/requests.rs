@@ -409,6 +409,7 @@ impl Turn<'_> {
                 _ => break,
             }
         }
+        self.conn.outbox.count(&mut held.queue, limits);
         let sent = (answers + sent_events.events) as u64;
         held.queue.stats.sent += sent;
         let zxid = held.replica.tree().last_zxid();

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
-use crate::events::NodeEvent;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
@@ -33,7 +32,7 @@ impl RoomThread {
                 pause = shared.disk_room.measure_disks();
                 if shared.disk_room.is_low() != was_low {
                     // Wake the node thread, which checks the result after each batch of events.
-                    shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
+                    shared.queue.wake();
                 }
             }
         })?;

@@ -23,18 +23,16 @@ use crate::config::{Config, DigestAlgorithm, SnapshotCompression};
 use crate::console::Console;
 use crate::ensemble;
 use crate::exit::Fatal;
-use crate::log_thread::Log;
 use crate::metrics::MetricsPorts;
-use crate::node_thread::ServerHost;
-use crate::node_thread::{self, Alone};
+use crate::node_start::{StartingAlone, prepare_disk, start_writers};
+use crate::node_thread;
 use crate::random::random_seed;
 use crate::room_thread::RoomThread;
 use crate::shared::{ServerRole, Shared};
-use crate::snapshots::{self, Snapshots};
 use crate::start_error::StartError;
 use crate::stats::QuotaRefusals;
 use crate::thread::guarded;
-use crate::{recovery, report, restore, sasl, worker};
+use crate::{recovery, report, sasl, worker};
 
 /// Time limit for remaining threads to release the data directory after the server has stopped.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -78,7 +76,7 @@ impl Server {
         let admin = for_admin.and_then(|thread| AdminPort::open(&config, thread));
         let clock = Clock::new();
         let sasl = sasl::login_of_clients(&config)?;
-        let store = Store::open(disk, store_options(&config))?;
+        let (store, dirs) = Store::open_unsynced(disk, store_options(&config))?;
         if !store.is_exclusive() {
             tracing::warn!(
                 data_dir = %config.data_dir.display(),
@@ -97,8 +95,12 @@ impl Server {
         };
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
-        let (tree, recovered, recent) =
-            ports.turn_away_during(&config, || recovery::restore(&store, settings, recent_count))?;
+        let load = || recovery::restore(&store, settings, recent_count);
+        // Loading a new directory takes less time than starting the thread that turns clients away.
+        let (tree, recovered, recent) = match store.is_new() {
+            true => load()?,
+            false => ports.turn_away_during(&config, load)?,
+        };
         let load_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         for cut in &recovered.cuts {
             tracing::warn!(file = %cut.path.display(), offset = cut.offset, kept = ?cut.kept, "removed an incomplete record at the end of the log, left by an interrupted write; it was never acknowledged");
@@ -131,7 +133,6 @@ impl Server {
         } else {
             Node::new(node_config(&config), &replica, now)
         };
-        let last = replica.tree().last_zxid();
         let metrics_ports = MetricsPorts::open(&config)?;
         let auth = auth_config(&config);
         let mut shared = Shared::new(config, auth, sasl, clock, store, replica);
@@ -146,28 +147,24 @@ impl Server {
         let start_audit =
             |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));
         let audit = shared.audit.clone().map(start_audit).transpose()?;
-        let room = RoomThread::start(&shared)?;
-        // Do not write a snapshot of incomplete data: at the next start, the data would look complete.
-        if recovered.needs_snapshot && recovered.trustworthy {
-            snapshots::write_first(&shared)?;
-        }
-        restore::remove_leftover(&shared);
-        let log = Log::start(&shared, shared.store.log_writer(last))?;
-        let snapshots = Snapshots::start(&shared)?;
         // Recovery has already logged where the tree differs from the digests in the log, so only count the
         // differences.
         let (divergences, _) = node.divergences();
         shared.leader_stats.divergences.store(divergences, Ordering::Relaxed);
-        let host = ServerHost::new(shared.clone(), log, snapshots);
-        let of_thread = shared.clone();
-        let node = if is_distributed {
+        // Do not write a snapshot of incomplete data: at the next start, the data would look complete.
+        let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
+        let (node, room, starting) = if is_distributed {
+            let room = RoomThread::start(&shared)?;
+            prepare_disk(&shared, dirs, needs_snapshot)?;
+            let host = start_writers(&shared)?;
             let data = ensemble::own_data(&shared.store, &recovered, recent)?;
             let driver = ensemble::start(node, host, data)?;
-            guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?
+            let of_thread = shared.clone();
+            let thread = guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?;
+            (thread, room, None)
         } else {
-            guarded(&shared, "zebu-node", move || {
-                node_thread::run(&of_thread, Alone::new(node, host));
-            })?
+            let (thread, starting) = StartingAlone::begin(&shared, node, dirs, needs_snapshot)?;
+            (thread, None, Some(starting))
         };
         // If an error is returned after this point, `server` is dropped, which stops the threads started so far.
         let mut server = Self {
@@ -180,6 +177,8 @@ impl Server {
             room: Mutex::new(room),
             metrics_address: None,
         };
+        // Declared after `server`, so that it is dropped first: the node thread does not end while it waits for this value.
+        let starting = starting;
         if let Some(audit) = &server.shared.audit {
             audit.server(ServerEvent::Started);
         }
@@ -189,6 +188,10 @@ impl Server {
         }
         let workers = worker::start(&server.shared, &server.console, ports)?;
         server.threads.lock().extend(workers);
+        if let Some(starting) = starting {
+            *server.room.get_mut() = RoomThread::start(&server.shared)?;
+            starting.finish(start_writers(&server.shared)?)?;
+        }
         if let Some(port) = admin {
             port.serve(&server.shared, &server.console);
         }
@@ -422,6 +425,8 @@ mod tests {
     use std::sync::atomic::AtomicBool;
     use std::sync::mpsc::{Receiver, channel};
 
+    use zebu_store::sim_disk::{Fault, SimDisk};
+
     use super::*;
     use crate::leftovers;
     use crate::stalled_tests::support;
@@ -433,6 +438,23 @@ mod tests {
         fn drop(&mut self) {
             let _ = self.0.recv();
             self.1.store(true, Ordering::Release);
+        }
+    }
+
+    /// Some of these operations run on the node thread. Their errors must reach the caller too.
+    #[test]
+    fn start_fails_if_any_of_its_disk_operations_fails() {
+        let dir = tempfile::tempdir().unwrap();
+        let start = |disk: &SimDisk| Server::start_on(Arc::new(disk.clone()), Config::for_test(dir.path()));
+        let disk = SimDisk::new(1);
+        let server = start(&disk).unwrap();
+        let operations = disk.operations();
+        server.stop();
+        assert!(operations > 5, "{operations}");
+        for operation in 0..operations {
+            let disk = SimDisk::new(1);
+            disk.fail_at(operation, Fault::Error);
+            assert!(matches!(start(&disk), Err(StartError::Store(_))), "{operation}");
         }
     }
 

@@ -26,7 +26,6 @@ use zebu_tree::Tree;
 use zebu_tree::snapshot::Capture;
 
 use crate::activity::{self, Activity};
-use crate::events::NodeEvent;
 use crate::exit::{ExitCode, Fatal};
 use crate::random::Random;
 use crate::shared::Shared;
@@ -84,7 +83,7 @@ pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFil
     let (begun, has_begun) = oneshot::channel();
     shared.snapshot_requests.add(Request { asker, begun });
     // Wake the node thread, which may be idle.
-    shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
+    shared.queue.wake();
     match tokio::time::timeout(REQUEST_TIMEOUT, has_begun).await {
         Ok(Ok(())) => {}
         Ok(Err(_)) => return Err("two other snapshots are still being written, or the server is stopping".to_owned()),

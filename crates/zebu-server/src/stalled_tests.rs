@@ -388,7 +388,7 @@ fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
         // If more events are queued, the node thread leaves the log write to the log thread.
         let shared = running.server.shared.clone();
         let more = NodeEvent::Inspect(Box::new(move |_| {
-            shared.queue.push(NodeEvent::Inspect(Box::new(|_| {})));
+            shared.queue.wake();
         }));
         running.server.shared.queue.push(more);
     }

@@ -11,13 +11,15 @@ use tokio::time::timeout;
 use zebu_proto::quorum::HostPort;
 
 use super::protection::Protection;
+use crate::clock;
 use crate::links::names::Place;
 use crate::links::transport::Transport;
 
 /// Time to wait for a response from one address before the next address is tried in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Initial pause after an address has refused the connection. The pause doubles with each attempt.
-const AGAIN_AFTER: Duration = Duration::from_millis(5);
+/// Initial pause after an address has refused the connection. The pause doubles with each attempt. A new
+/// leader usually opens its port less than a millisecond after the first attempt.
+const AGAIN_AFTER: Duration = Duration::from_micros(200);
 const AGAIN_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long sent data may remain unacknowledged before the kernel closes the connection.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
@@ -82,7 +84,7 @@ pub(super) async fn connect(
         let connecting = connect_to(address, prepare.clone());
         let protection = protection.clone();
         async move {
-            tokio::time::sleep(pause).await;
+            clock::pause_exactly(pause).await;
             let connected = timeout(patience.answer, connecting).await;
             let connected = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(socket) => protection.connect(socket, &place, address).await,

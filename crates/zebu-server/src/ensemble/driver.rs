@@ -134,6 +134,12 @@ impl EnsembleDriver {
             PeerEvent::PortFailed { .. } | PeerEvent::LearnerConnected { .. } => {}
             PeerEvent::LearnerSaid { id, said, unhandled } => {
                 let was_synced = member.peer().is_synced(id);
+                if said
+                    .iter()
+                    .any(|message| matches!(message, LearnerMessage::Request { .. }))
+                {
+                    out.links.learners.note_request(id);
+                }
                 member.learner_said(out, id, &said)?;
                 drop(unhandled);
                 if !was_synced {

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ use super::protection::Protection;
 use super::quorum_port::{invalid, is_closed};
 use crate::Config;
 use crate::activity::{self, Activity};
+use crate::clock;
 use crate::events::NodeEvent;
 use crate::links::events::{PeerEvent, ReceivedTree};
 use crate::links::link::Link;
@@ -48,6 +49,8 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 /// may mean the leader rejected this server and will do so again.
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
+/// Approximate mean size of a small proposal and its commit. Used to estimate how many packets a read contains.
+const TYPICAL_PACKET_BYTES: usize = 64;
 
 /// Returns the time limits for connecting to one of `routes`. With a single route, `connectToLearnerMasterLimit` (if
 /// set) is the connect timeout, although the learner always gives up after `initLimit`. With several routes, an
@@ -61,6 +64,14 @@ fn patience(config: &Config, routes: &[Route]) -> Patience {
         },
         None => PATIENCE,
     }
+}
+
+/// Returns whether a message only proposes or commits a transaction.
+const fn is_broadcast(message: &LeaderMessage<Bytes>) -> bool {
+    matches!(
+        message,
+        LeaderMessage::Proposal { .. } | LeaderMessage::Commit { .. } | LeaderMessage::Inform { .. }
+    )
 }
 
 /// A connection to a leader, or an attempt to connect to one. Dropping this value closes the connection or stops the
@@ -110,7 +121,7 @@ impl LeaderConnection {
 impl Task {
     async fn run(self, routes: &[Route], delay: Duration, mut closed: watch::Receiver<()>) {
         tokio::select! {
-            () = tokio::time::sleep(delay) => {}
+            () = clock::pause(delay) => {}
             _ = closed.changed() => return,
         }
         let mut soonest = tokio::time::Instant::now();
@@ -188,7 +199,7 @@ impl Task {
         buffer.extend_from_slice(already_received);
         loop {
             loop {
-                let mut said = Vec::new();
+                let mut said = Vec::with_capacity(buffer.len() / TYPICAL_PACKET_BYTES);
                 let mut tree_at = None;
                 let before = buffer.len();
                 while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(invalid)? {
@@ -205,11 +216,17 @@ impl Task {
                 if !said.is_empty() {
                     self.is_answered.set(true);
                     let unhandled = link.received(before - buffer.len());
-                    self.tell(PeerEvent::LeaderSaid {
+                    let (count, is_routine) = (said.len(), said.iter().all(is_broadcast));
+                    let event = PeerEvent::LeaderSaid {
                         connection: self.connection,
                         said,
                         unhandled,
-                    });
+                    };
+                    // Other messages may make the node wait for the disk, which must not hold up this thread.
+                    match is_routine {
+                        true => self.shared.tell_node(count, NodeEvent::Peer(event)),
+                        false => self.tell(event),
+                    }
                 }
                 let Some(zxid) = tree_at else { break };
                 self.receive_tree(zxid, socket, &mut buffer, link).await?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use zebu_proto::quorum::LeaderMessage;
@@ -24,12 +25,22 @@ const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
+/// With more than [`OBSERVERS_SENT_AT_ONCE`] observers, the passive ones take turns, and this is the interval between
+/// two turns. They then cost at most 2,000 writes per second together, and never hold up the peers thread for long. An
+/// observer is passive if none of its clients writes, so no reply waits for a turn.
+const TURN_INTERVAL: Duration = Duration::from_micros(500);
+/// How long after its last forwarded request an observer counts as passive.
+const PASSIVE_AFTER: Duration = Duration::from_secs(1);
 
 /// The connections to all learners, and the packets that these connections share.
 #[derive(Default)]
 pub(super) struct Learners {
     links: BTreeMap<LearnerId, Learner>,
     broadcasts: Broadcasts,
+    /// The learner that forwarded the most recent client request.
+    last_requester: Option<LearnerId>,
+    /// The last turn that was given to a passive observer.
+    last_turn: Option<Instant>,
 }
 
 /// Packet streams shared between learners: one for followers and one for observers. A learner usually receives every
@@ -50,6 +61,10 @@ struct Learner {
     /// observer.
     is_observer: bool,
     news: News,
+    /// When the learner last forwarded a client request.
+    forwarded_at: Option<Instant>,
+    /// When this passive observer is sent, or was last sent, its transactions.
+    turn: Option<Instant>,
     /// The synchronization method in use; `None` unless the learner is being synchronized.
     sync: Option<SyncKind>,
 }
@@ -90,6 +105,8 @@ impl Learners {
             section: None,
             is_observer: false,
             news: News::Nothing,
+            forwarded_at: None,
+            turn: None,
             sync: None,
         };
         self.links.insert(id, learner);
@@ -128,6 +145,14 @@ impl Learners {
 
     fn count_syncs(&self, sync: SyncKind) -> usize {
         self.links.values().filter(|learner| learner.sync == Some(sync)).count()
+    }
+
+    /// Records that a learner has forwarded a client request, so that it is sent the result without delay.
+    pub(super) fn note_request(&mut self, id: LearnerId) {
+        if let Some(learner) = self.links.get_mut(&id) {
+            learner.forwarded_at = Some(Instant::now());
+            self.last_requester = Some(id);
+        }
     }
 
     /// Queues a packet until the next flush.
@@ -189,18 +214,28 @@ impl Learners {
 
     /// Sends the queued packets to the learners, but writes no more than each socket accepts without blocking.
     pub(super) fn flush(&mut self) {
+        // Serve the last requester first. Its client is probably waiting, and each write delays the next one.
+        if let Some(learner) = self.last_requester.and_then(|id| self.links.get_mut(&id))
+            && learner.news == News::Other
+        {
+            learner.take_news(&mut self.broadcasts);
+            learner.link.flush();
+        }
+        let observers = self.links.values().filter(|learner| learner.is_observer).count();
+        let crowded_at = (observers > OBSERVERS_SENT_AT_ONCE).then(Instant::now);
         let mut informed = 0;
         for learner in self.links.values_mut() {
-            let news = std::mem::replace(&mut learner.news, News::Nothing);
-            if news == News::Nothing {
-                continue;
-            }
-            self.broadcasts.hand_over(&learner.link, learner.section.take());
-            informed += usize::from(news == News::Informs);
-            if news == News::Informs && informed > OBSERVERS_SENT_AT_ONCE {
-                learner.link.flush_later();
-            } else {
-                learner.link.flush();
+            match (learner.take_news(&mut self.broadcasts), crowded_at) {
+                (News::Nothing, _) => {}
+                (News::Other, _) => learner.link.flush(),
+                (News::Informs, Some(now)) if learner.is_passive(now) => {
+                    learner.flush_in_turn(&mut self.last_turn, now)
+                }
+                (News::Informs, _) if informed >= OBSERVERS_SENT_AT_ONCE => learner.link.flush_later(),
+                (News::Informs, _) => {
+                    informed += 1;
+                    learner.link.flush();
+                }
             }
         }
         self.close_slowest(false, FOLLOWER_BYTES_MAX);
@@ -231,6 +266,27 @@ impl Learners {
 }
 
 impl Learner {
+    /// Passes the shared packets to the link. Returns what has been queued since the last call.
+    fn take_news(&mut self, broadcasts: &mut Broadcasts) -> News {
+        broadcasts.hand_over(&self.link, self.section.take());
+        std::mem::replace(&mut self.news, News::Nothing)
+    }
+
+    /// Sends the queued packets in this observer's next turn. If it has none, it gets the turn after `last_turn`.
+    fn flush_in_turn(&mut self, last_turn: &mut Option<Instant>, now: Instant) {
+        let turn = self.turn.filter(|turn| *turn > now).unwrap_or_else(|| {
+            let next = last_turn.map_or(now, |last| now.max(last + TURN_INTERVAL));
+            *last_turn.insert(next)
+        });
+        self.turn = Some(turn);
+        self.link.flush_at(turn);
+    }
+
+    /// Returns whether the learner has not forwarded any request recently.
+    fn is_passive(&self, now: Instant) -> bool {
+        self.forwarded_at.is_none_or(|at| now - at >= PASSIVE_AFTER)
+    }
+
     /// Closes the connection of a learner that has stopped reading. If the learner reconnects, it is synchronized
     /// again.
     fn abandon(&self) {
@@ -284,6 +340,30 @@ mod tests {
             assert!(waiting > 1 << 20, "a socket takes a few megabytes: {waiting}");
             assert!(owned <= 8 << 10, "{owned} for {waiting}");
         }
+    }
+
+    #[tokio::test]
+    async fn among_many_observers_only_those_with_writing_clients_are_sent_to_at_once() {
+        let waiting =
+            |learners: &Learners| -> Vec<bool> { learners.iter().map(|(_, link)| link.waiting_bytes() > 0).collect() };
+        let (mut few, _sockets) = learners(3).await;
+        inform(&mut few, 0..1);
+        assert_eq!(waiting(&few), [false; 3]);
+
+        let (mut many, _sockets) = learners(5).await;
+        // A time in the future keeps the observer active, however slowly this test runs.
+        many.links.get_mut(&LearnerId(4)).unwrap().forwarded_at = Some(Instant::now() + Duration::from_secs(3600));
+        inform(&mut many, 0..1);
+        assert_eq!(waiting(&many), [true, true, true, true, false]);
+        let turns: Vec<Instant> = many.links.values().filter_map(|learner| learner.turn).collect();
+        assert!(turns.len() == 4 && turns.windows(2).all(|pair| pair[1] - pair[0] == TURN_INTERVAL));
+        many.send(LearnerId(1), &LeaderMessage::Sync);
+        many.flush();
+        assert_eq!(
+            waiting(&many),
+            [true, false, true, true, false],
+            "a client awaits the sync"
+        );
     }
 
     #[tokio::test]

@@ -57,6 +57,8 @@ pub(crate) struct Link {
     is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
+    /// Wakes the task for packets that are not urgent: see [`Link::flush_at`].
+    wake_when_due: Notify,
     /// Notified when the queue is empty.
     drained: Notify,
     over: Notify,
@@ -84,6 +86,8 @@ struct Queue {
     is_over: bool,
     /// Whether more packets will be queued before the next flush.
     awaits_flush: bool,
+    /// The argument of the last call to [`Link::flush_at`].
+    due: Option<Instant>,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
     /// Duplicate of the socket that the task uses. `None` for a TLS connection, or if the connection is closed.
@@ -166,9 +170,12 @@ impl Drop for Unhandled {
 }
 
 impl Queue {
+    fn is_empty(&self) -> bool {
+        self.pieces.is_empty() && !self.front.has_remaining()
+    }
+
     fn is_drained(&self) -> bool {
-        let is_empty = self.pieces.is_empty() && !self.front.has_remaining();
-        self.is_over || is_empty && !self.is_sending && !self.awaits_flush
+        self.is_over || self.is_empty() && !self.is_sending && !self.awaits_flush
     }
 
     /// Moves data from `pieces` to `front` until `front` is large enough for one write, or until the next element is a
@@ -212,7 +219,12 @@ impl Queue {
             let count = self.front.chunks_vectored(&mut slices);
             let tried: usize = slices[..count].iter().map(|slice| slice.len()).sum();
             // Ignore errors here: the task's next write to the socket fails with the same error.
-            let sent = socket.write_vectored(&slices[..count]).unwrap_or(0);
+            let sent = match &slices[..count] {
+                // The system call for a single buffer is cheaper.
+                [only] => socket.write(only),
+                several => socket.write_vectored(several),
+            };
+            let sent = sent.unwrap_or(0);
             self.front.advance(sent);
             self.bytes -= sent;
             self.packets.wrote(sent);
@@ -240,6 +252,7 @@ impl Link {
             is_reported: AtomicBool::new(false),
             queue: Mutex::new(queue),
             wake: Notify::new(),
+            wake_when_due: Notify::new(),
             drained: Notify::new(),
             log: Mutex::default(),
             over: Notify::new(),
@@ -308,9 +321,10 @@ impl Link {
     /// to the task.
     pub(crate) fn flush(&self) {
         let mut queue = self.queue.lock();
-        queue.awaits_flush = false;
+        let is_awaited = std::mem::take(&mut queue.awaits_flush);
+        let has_work = is_awaited || !queue.is_empty();
         // If the task is already sending, it will find the new packets when it checks the queue again.
-        if !queue.is_sending {
+        if has_work && !queue.is_sending {
             let is_empty = queue.send_at_once();
             drop(queue);
             let next = if is_empty { &self.drained } else { &self.wake };
@@ -321,6 +335,13 @@ impl Link {
     /// Lets the task send the queue.
     pub(crate) fn flush_later(&self) {
         self.wake.notify_one();
+    }
+
+    /// Lets the task send the queue at `due`, together with all packets that are queued in the meantime. Any other kind of
+    /// flush ends the wait.
+    pub(crate) fn flush_at(&self, due: Instant) {
+        self.queue.lock().due = Some(due);
+        self.wake_when_due.notify_one();
     }
 
     /// Announces that more packets will be queued before the next flush. [`Link::drained`] then waits for this flush.
@@ -491,9 +512,20 @@ impl Link {
                 return socket.shutdown().await;
             } else {
                 self.drained.notify_one();
-                self.wake.notified().await;
+                tokio::select! {
+                    biased;
+                    () = self.wake.notified() => {}
+                    () = self.until_due() => {}
+                }
             }
         }
+    }
+
+    /// Waits until [`Link::flush_at`] has been called, and its time has come.
+    async fn until_due(&self) {
+        self.wake_when_due.notified().await;
+        let due = self.queue.lock().due;
+        clock::pause(due.map_or(Duration::ZERO, |due| due.saturating_duration_since(Instant::now()))).await;
     }
 
     async fn run_tree(&self, active: &ActiveCapture<'_>, socket: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
@@ -637,6 +669,32 @@ pub(crate) mod tests {
             .chunks(4)
             .map(|bytes| u32::from_be_bytes(bytes.try_into().unwrap()));
         assert!(numbers.eq(0..PACKETS));
+        server.stop();
+    }
+
+    #[tokio::test]
+    async fn packets_wait_until_they_are_due_or_for_an_urgent_flush() {
+        const SHORT: Duration = Duration::from_millis(20);
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        let (link, socket, mut other) = link().await;
+        let user = async {
+            link.send(|out| out.push(1));
+            link.flush_later();
+            assert_eq!(other.read_u8().await.unwrap(), 1);
+            link.send(|out| out.push(2));
+            link.flush_at(Instant::now() + SHORT);
+            assert_eq!(other.read_u8().await.unwrap(), 2);
+            link.send(|out| out.push(3));
+            link.flush_at(Instant::now() + Duration::from_secs(3600));
+            assert!(tokio::time::timeout(SHORT, other.read_u8()).await.is_err());
+            link.send(|out| out.push(4));
+            link.flush_later();
+            assert_eq!(other.read_u16().await.unwrap(), 0x0304);
+            link.close();
+        };
+        let (sent, ()) = tokio::join!(link.run(socket, &server.shared.replica), user);
+        sent.unwrap();
         server.stop();
     }
 

@@ -1,5 +1,6 @@
 //! Counters and distributions that all threads of a server can add to.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -153,28 +154,23 @@ const BUCKETS: usize = 16 + 28 * STEPS;
 
 /// Minimum, maximum, sum and count of measured values, with a histogram. Quantiles from the histogram are accurate to
 /// within one eighth.
+#[derive(Default)]
 pub(crate) struct Distribution {
     summary: Summary,
-    buckets: [AtomicU64; BUCKETS],
+    /// Allocated on first use: a server has dozens of distributions, and most are for roles that it does not have.
+    buckets: OnceLock<Box<[AtomicU64; BUCKETS]>>,
     /// Earlier values of `buckets`.
     copies: Mutex<Copies>,
-}
-
-impl Default for Distribution {
-    fn default() -> Self {
-        Self {
-            summary: Summary::default(),
-            buckets: [const { AtomicU64::new(0) }; BUCKETS],
-            copies: Mutex::default(),
-        }
-    }
 }
 
 impl Distribution {
     /// Adds `count` measurements of `value`.
     pub(crate) fn add(&self, value: u64, count: u64) {
         self.summary.add(value, count);
-        self.buckets[bucket(value)].fetch_add(count, Ordering::Relaxed);
+        let buckets = self
+            .buckets
+            .get_or_init(|| Box::new([const { AtomicU64::new(0) }; BUCKETS]));
+        buckets[bucket(value)].fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn read(&self) -> Reading {
@@ -204,7 +200,13 @@ impl Distribution {
     }
 
     fn counts(&self) -> [u64; BUCKETS] {
-        std::array::from_fn(|bucket| self.buckets[bucket].load(Ordering::Relaxed))
+        std::array::from_fn(|bucket| self.count_in(bucket))
+    }
+
+    fn count_in(&self, bucket: usize) -> u64 {
+        self.buckets
+            .get()
+            .map_or(0, |buckets| buckets[bucket].load(Ordering::Relaxed))
     }
 
     /// Returns quantiles of the measurements in `counts`, which contain some or all values of this distribution.
@@ -237,7 +239,7 @@ impl Distribution {
         powers
             .scan((0, 0), |(next, below), limit| {
                 while *next < BUCKETS && bucket_max(*next) < limit {
-                    *below += self.buckets[*next].load(Ordering::Relaxed);
+                    *below += self.count_in(*next);
                     *next += 1;
                 }
                 Some(*below)
@@ -249,7 +251,7 @@ impl Distribution {
         let mut copies = self.copies.lock();
         copies.clear();
         self.summary.reset();
-        for bucket in &self.buckets {
+        for bucket in self.buckets.get().into_iter().flat_map(|buckets| buckets.iter()) {
             bucket.store(0, Ordering::Relaxed);
         }
     }

@@ -1,0 +1,85 @@
+//! Prepares what the node thread needs before it handles the first request.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::JoinHandle;
+
+use zebu_store::{StoreError, UnsyncedDirs};
+
+use crate::events::ServerNode;
+use crate::log_thread::Log;
+use crate::node_thread::{self, Alone, ServerHost};
+use crate::restore;
+use crate::shared::Shared;
+use crate::snapshots::{self, Snapshots};
+use crate::thread::guarded;
+
+/// Makes the data directories durable, and writes the first snapshot if one is needed.
+///
+/// # Errors
+/// If the disk fails.
+pub(crate) fn prepare_disk(shared: &Shared, dirs: UnsyncedDirs, needs_snapshot: bool) -> Result<(), StoreError> {
+    dirs.sync()?;
+    if needs_snapshot {
+        snapshots::write_first(shared)?;
+    }
+    restore::remove_leftover(shared);
+    Ok(())
+}
+
+/// Starts the threads that write the log and the snapshots.
+///
+/// # Errors
+/// If a thread cannot be started.
+pub(crate) fn start_writers(shared: &Arc<Shared>) -> io::Result<ServerHost> {
+    let last = shared.replica.read().tree().last_zxid();
+    let log = Log::start(shared, shared.store.log_writer(last))?;
+    let snapshots = Snapshots::start(shared)?;
+    Ok(ServerHost::new(shared.clone(), log, snapshots))
+}
+
+/// The node thread of a standalone server that is starting. The thread waits for the disk while its caller starts the
+/// other threads, and requests wait in the queue. Dropping this value ends the thread.
+pub(crate) struct StartingAlone {
+    prepared: Receiver<Result<(), StoreError>>,
+    host: Sender<ServerHost>,
+}
+
+impl StartingAlone {
+    /// Starts the node thread, which calls [`prepare_disk`].
+    ///
+    /// # Errors
+    /// If the thread cannot be started.
+    pub(crate) fn begin(
+        shared: &Arc<Shared>,
+        node: ServerNode,
+        dirs: UnsyncedDirs,
+        needs_snapshot: bool,
+    ) -> io::Result<(JoinHandle<()>, Self)> {
+        let ((report, prepared), (host, given)) = (channel(), channel::<ServerHost>());
+        let of_thread = shared.clone();
+        let thread = guarded(shared, "zebu-node", move || {
+            let result = prepare_disk(&of_thread, dirs, needs_snapshot);
+            let is_prepared = result.is_ok();
+            // Sending fails only if the start has already failed for another reason.
+            let _ = report.send(result);
+            match given.recv() {
+                Ok(host) if is_prepared => node_thread::run(&of_thread, Alone::new(node, host)),
+                Ok(host) => node_thread::end(&of_thread, host),
+                Err(_) => of_thread.node_has_ended(),
+            }
+        })?;
+        Ok((thread, Self { prepared, host }))
+    }
+
+    /// Lets the node thread serve as soon as the disk is prepared, and waits until then.
+    ///
+    /// # Errors
+    /// The error of [`prepare_disk`].
+    pub(crate) fn finish(self, host: ServerHost) -> Result<(), StoreError> {
+        // The channels are closed only if the thread has panicked, which stops the server with an error.
+        let _ = self.host.send(host);
+        self.prepared.recv().unwrap_or(Ok(()))
+    }
+}
