@@ -32,7 +32,7 @@ pub struct Selection {
 }
 
 /// Number of steps that run at the same time, if they can share the machine.
-const SIDE_BY_SIDE: usize = 2;
+const SIDE_BY_SIDE: usize = 3;
 
 /// Runs the selected steps and returns `true` if all passed. Later steps run even if an earlier one fails.
 ///
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn steps_side_by_side_are_reported_in_the_order_of_the_list() {
-        let both = Barrier::new(SIDE_BY_SIDE);
+        let both = Barrier::new(2);
         let second_is_done = Barrier::new(2);
         let results = side_by_side(SIDE_BY_SIDE, &["first", "second"], |index, name| {
             // Both steps run at the same time, and the second one finishes before the first one.
