@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
+use std::sync::{OnceLock, Weak};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
@@ -19,6 +20,9 @@ const CLIENT_WORK_MAX: usize = 2048;
 const KEPT_EVENTS_MAX: usize = 4096;
 /// Assumed request size when estimating work from a byte count. Most requests are shorter.
 const BYTES_PER_REQUEST: usize = 64;
+/// Maximum number of transactions in an event that takes the [`Shortcut`]. With more, it is better that the sender
+/// continues its own work while the node thread handles the event.
+const SHORTCUT_TXNS_MAX: usize = 8;
 
 /// The [`Node`] of this server, which handles sessions and turns write requests into transactions.
 pub(crate) type ServerNode = Node<ConnHandle>;
@@ -66,12 +70,21 @@ impl NodeEvent {
     }
 }
 
+/// Lets another thread run a step of the node while the node thread is asleep. A single write in an ensemble needs
+/// a dozen thread switches, which take much of its time.
+pub(crate) trait Shortcut: Send + Sync {
+    /// Handles the event as the node thread would. Returns the event if the node thread has to handle it.
+    fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent>;
+}
+
 /// A queue that yields all server and ensemble events at once, but only a limited number of client events at a time.
 /// Otherwise, 100,000 connections closing together would delay everything else.
 ///
 /// The queue cannot grow without bound, because the numbers of connections and of requests in flight are limited.
 pub(crate) struct NodeQueue {
     waiting: Mutex<Waiting>,
+    /// Set once the node thread runs.
+    shortcut: OnceLock<Weak<dyn Shortcut>>,
 }
 
 struct Waiting {
@@ -95,6 +108,7 @@ impl NodeQueue {
                 others: Vec::new(),
                 sleeper: None,
             }),
+            shortcut: OnceLock::new(),
         }
     }
 
@@ -110,6 +124,24 @@ impl NodeQueue {
         if let Some(sleeper) = sleeper {
             sleeper.unpark();
         }
+    }
+
+    /// Adds an event about `txns` transactions. If these are few and the node thread is asleep, the calling thread
+    /// handles the event itself. The caller must therefore hold no lock.
+    pub(crate) fn push_or_handle(&self, txns: usize, event: NodeEvent) {
+        let shortcut = self.shortcut.get().filter(|_| txns <= SHORTCUT_TXNS_MAX);
+        let unhandled = match shortcut.and_then(Weak::upgrade) {
+            Some(shortcut) => shortcut.try_handle(event),
+            None => Some(event),
+        };
+        if let Some(event) = unhandled {
+            self.push(event);
+        }
+    }
+
+    /// Sets the shortcut for [`NodeQueue::push_or_handle`]. Only the first call has an effect.
+    pub(crate) fn set_shortcut(&self, shortcut: Weak<dyn Shortcut>) {
+        let _ = self.shortcut.set(shortcut);
     }
 
     /// Makes the node thread run a step, although nothing has happened.

@@ -49,10 +49,7 @@ pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
     drop(replica);
-    // Starting a thread would delay the election, so do it only if there is something to free.
-    if !before.is_empty() {
-        free(shared, before);
-    }
+    free(shared, before);
 }
 
 /// Frees a value on another thread, because freeing millions of allocations takes a long time.

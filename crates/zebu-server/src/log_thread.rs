@@ -100,7 +100,7 @@ fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<Lo
         if !flush(shared, writer, &batch) {
             return;
         }
-        shared.tell_node(batch.len(), NodeEvent::Logged(batch));
+        shared.queue.push_or_handle(batch.len(), NodeEvent::Logged(batch));
     }
 }
 

@@ -14,13 +14,13 @@ use zebu_tree::Tree;
 
 use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
-use crate::events::{NodeEvent, RestoreRequest, ServerNode};
+use crate::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
 use crate::leftovers;
 use crate::log_thread::Log;
 use crate::node_times::NodeTimes;
 use crate::replies::Replies;
 use crate::restore::RestoreSteps;
-use crate::shared::{Shared, Shortcut};
+use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 
 /// If this process was paused for at least this many milliseconds, a warning is logged.
@@ -79,12 +79,13 @@ pub(crate) trait Driver: Send + 'static {
 /// Runs the node thread until the server stops.
 pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
     let seat = Arc::new(Mutex::new(Seat {
+        shared: shared.clone(),
         driver: Some(driver),
         asleep_until: Millis(0),
         has_failed: false,
     }));
     let mut held = seat.lock();
-    let _ = shared.shortcut.set(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
+    shared.queue.set_shortcut(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
     // Ignore the result: `Stopped` means that the reason has already been recorded and that no more requests are
     // acknowledged.
     let _ = serve(shared, &mut held).and_then(|()| finish(shared, held.driver()));
@@ -99,8 +100,10 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     shared.node_has_ended();
 }
 
-/// The driver, behind the lock that the node thread holds whenever it is awake.
+/// Holds the driver. A thread must lock this value to run a step of the node. The node thread unlocks it only to wait for
+/// events.
 struct Seat<D> {
+    shared: Arc<Shared>,
     /// `None` once the node thread is ending.
     driver: Option<D>,
     /// The time at which the node thread wakes up by itself.
@@ -149,20 +152,20 @@ fn next_step(driver: &mut impl Driver) -> Millis {
 }
 
 impl<D: Driver> Shortcut for Mutex<Seat<D>> {
-    fn try_handle(&self, shared: &Shared, event: NodeEvent) -> Option<NodeEvent> {
+    fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
         // An unlocked seat is not enough: the node thread may have taken earlier events, and be about to lock it. Leave
         // deadlines to the node thread too, because it reads what has arrived before it acts on them.
-        let until = seat.asleep_until;
+        let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
         }
         let _handling = activity::during(Activity::HandleEvents);
         // Set the flag first, so that it also stays set after a panic.
         seat.has_failed = true;
-        seat.has_failed = handle_all(shared, seat.driver(), &mut vec![event]).is_err();
+        seat.has_failed = handle_all(&shared, seat.driver(), &mut vec![event]).is_err();
         if seat.has_failed || next_step(seat.driver()) < until {
             shared.queue.wake();
         }
@@ -594,11 +597,11 @@ mod tests {
         let (mut rounds, mut shortcuts) = (0, 0);
         while rounds < 1000 || shortcuts == 0 {
             rounds += 1;
-            server.shared.tell_node(1, event(1));
+            server.shared.queue.push_or_handle(1, event(1));
             server.shared.queue.push(event(2));
             // Vary the delay, so that the next event finds the node thread at different stages of waking up.
             (0..rounds % 500).for_each(|_| std::hint::spin_loop());
-            server.shared.tell_node(1, event(3));
+            server.shared.queue.push_or_handle(1, event(3));
             for expected in 1..=3 {
                 let (number, thread) = handled.recv().unwrap();
                 assert_eq!(number, expected);

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::DerefMut;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -86,17 +86,6 @@ impl std::fmt::Display for ServerRole {
     }
 }
 
-/// Maximum number of transactions in an event that takes the [`Shortcut`]. With more, it is better that the sender
-/// continues its own work while the node thread handles the event.
-const SHORTCUT_TXNS_MAX: usize = 8;
-
-/// Lets another thread run a step of the node while the node thread is asleep. A single write in an ensemble needs
-/// a dozen thread switches, which take much of its time.
-pub(crate) trait Shortcut: Send + Sync {
-    /// Handles the event as the node thread would. Returns the event if the node thread has to handle it.
-    fn try_handle(&self, shared: &Shared, event: NodeEvent) -> Option<NodeEvent>;
-}
-
 /// State shared by all threads.
 pub(crate) struct Shared {
     pub(crate) config: Config,
@@ -115,8 +104,6 @@ pub(crate) struct Shared {
     pub(crate) limits: Limits,
     pub(crate) connection_throttle: ConnectionThrottle,
     pub(crate) stats: ServerStats,
-    /// Set once the node thread runs.
-    pub(crate) shortcut: OnceLock<Weak<dyn Shortcut>>,
     pub(crate) disk_room: DiskRoom,
     /// Event queue of the audit log; `None` if the audit log is turned off.
     pub(crate) audit: Option<Arc<AuditLog>>,
@@ -238,7 +225,6 @@ impl Shared {
             limits,
             connection_throttle,
             stats: ServerStats::default(),
-            shortcut: OnceLock::new(),
             client_faults: KnownFaults::default(),
             leader_stats: LeaderStats::new(),
             conns: Mutex::new(BTreeMap::new()),
@@ -328,23 +314,6 @@ impl Shared {
     /// Returns whether the server is stopping.
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
-    }
-
-    /// Passes an event about `txns` transactions to the node. If these are few and the node thread is asleep, the calling
-    /// thread handles the event itself. The caller must therefore hold no lock.
-    pub(crate) fn tell_node(&self, txns: usize, event: NodeEvent) {
-        let shortcut = self
-            .shortcut
-            .get()
-            .filter(|_| txns <= SHORTCUT_TXNS_MAX)
-            .and_then(Weak::upgrade);
-        let unhandled = match shortcut {
-            Some(shortcut) => shortcut.try_handle(self, event),
-            None => Some(event),
-        };
-        if let Some(event) = unhandled {
-            self.queue.push(event);
-        }
     }
 
     /// Stops the server on request.

@@ -448,7 +448,7 @@ pub(crate) fn sections(shared: &Shared, zxid: Zxid, digest: u64) -> Sections {
     }
 }
 
-/// Writes the initial snapshot during startup, before any other thread uses the tree.
+/// Writes the initial snapshot during startup, before the first transaction is applied.
 ///
 /// # Errors
 /// If the disk fails.

@@ -49,8 +49,6 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 /// may mean the leader rejected this server and will do so again.
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
-/// Approximate mean size of a small proposal and its commit. Used to estimate how many packets a read contains.
-const TYPICAL_PACKET_BYTES: usize = 64;
 
 /// Returns the time limits for connecting to one of `routes`. With a single route, `connectToLearnerMasterLimit` (if
 /// set) is the connect timeout, although the learner always gives up after `initLimit`. With several routes, an
@@ -199,7 +197,7 @@ impl Task {
         buffer.extend_from_slice(already_received);
         loop {
             loop {
-                let mut said = Vec::with_capacity(buffer.len() / TYPICAL_PACKET_BYTES);
+                let mut said = Vec::new();
                 let mut tree_at = None;
                 let before = buffer.len();
                 while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(invalid)? {
@@ -222,9 +220,10 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // Other messages may make the node wait for the disk, which must not hold up this thread.
+                    // Leave all other messages to the node thread. During synchronization, it often waits for the disk
+                    // while this thread must continue to read.
                     match is_routine {
-                        true => self.shared.tell_node(count, NodeEvent::Peer(event)),
+                        true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),
                     }
                 }
