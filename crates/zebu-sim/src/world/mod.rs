@@ -425,13 +425,15 @@ impl World {
         text
     }
 
-    /// Returns whether all servers serve clients in the same epoch, and all dead connections have been detected.
+    /// Returns whether all servers serve clients in the same epoch, and all dead connections have been detected. A
+    /// server that is shutting down does not count as serving: its restart is a fault that is still to come.
     fn all_serve(&self) -> bool {
         let mut epochs = self
             .servers
             .iter()
             .filter(|server| self.is_wanted(server))
-            .map(|server| server.process.as_ref().and_then(|process| process.machine.serving));
+            .map(|server| server.process.as_ref().filter(|process| process.ends_by.is_none()))
+            .map(|process| process.and_then(|process| process.machine.serving));
         epochs
             .next()
             .flatten()
