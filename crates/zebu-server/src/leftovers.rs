@@ -49,7 +49,10 @@ pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
     drop(replica);
-    free(shared, before);
+    // Starting a thread would delay the election, so do it only if there is something to free.
+    if !before.is_empty() || before.wants_sweep() {
+        free(shared, before);
+    }
 }
 
 /// Frees a value on another thread, because freeing millions of allocations takes a long time.

@@ -133,12 +133,16 @@ impl Shared {
     }
 
     pub(crate) fn write_epoch(&self, file: EpochFile, epoch: Epoch) -> Result<(), StoreError> {
-        self.write_whole(&self.snapshot_dir, file.name(), epoch.to_string().as_bytes())?;
-        if file == EpochFile::Current {
-            self.remove_announcement()?;
-            self.renew_expected_log()?;
+        let (dir, text) = (&self.snapshot_dir, epoch.to_string());
+        if file == EpochFile::Accepted {
+            return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        Ok(())
+        // Clients are waiting for the new leader, so one sync of the directory covers both files. After a power
+        // failure, each is correct without the other, because the history of the epoch is already durable.
+        self.replace_unsynced(dir, file.name(), text.as_bytes())?;
+        self.renew_expected_log()?;
+        self.sync_dir(dir)?;
+        self.remove_announcement()
     }
 
     /// Durably writes `epoch` to `currentEpoch.tmp`. Call this before installing a snapshot whose epoch is later than

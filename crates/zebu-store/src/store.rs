@@ -284,6 +284,14 @@ impl Shared {
 
     /// Replaces a small file atomically: writes a temporary file, syncs it, renames it, and syncs the directory.
     pub(crate) fn write_whole(&self, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
+        self.replace_unsynced(dir, name, bytes)?;
+        let synced = self.disk.sync_dir(dir);
+        synced.map_err(|error| StoreError::io("write", &dir.join(name), error))
+    }
+
+    /// Like [`Shared::write_whole`], but leaves it to the caller to sync the directory. Until then, a power failure
+    /// leaves either the old or the new contents.
+    pub(crate) fn replace_unsynced(&self, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let path = dir.join(name);
         let temporary = dir.join(layout::temporary_name(name));
         let write = || {
@@ -293,8 +301,7 @@ impl Shared {
             let file = self.disk.create(&temporary)?;
             file.write_at(bytes, 0)?;
             file.sync_all()?;
-            self.disk.rename(&temporary, &path)?;
-            self.disk.sync_dir(dir)
+            self.disk.rename(&temporary, &path)
         };
         write().map_err(|error| StoreError::io("write", &path, error))
     }

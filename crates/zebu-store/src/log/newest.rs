@@ -93,7 +93,7 @@ impl Shared {
     /// Records in `zebu.expected-log` that the log file starting at `first` must exist from now on. The file's first
     /// transactions must already be durable.
     pub(super) fn expect_log(&self, first: Zxid) -> Result<(), StoreError> {
-        self.write_expected(&mut self.expected_log(), first)
+        self.write_expected(&mut self.expected_log(), first, Self::write_whole)
     }
 
     /// Removes `zebu.expected-log` if it names a log file whose first transaction is `first` or later. Call this before
@@ -108,21 +108,26 @@ impl Shared {
 
     /// Writes the current `acceptedEpoch` to the second line of `zebu.expected-log`. Call this once the server has
     /// received the history of that epoch's leader. From then on, neither zebu nor a Java server will truncate this
-    /// log.
+    /// log. The caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {
-            Some(newest) => self.write_expected(&mut expected, newest),
+            Some(newest) => self.write_expected(&mut expected, newest, Self::replace_unsynced),
             None => Ok(()),
         }
     }
 
-    fn write_expected(&self, expected: &mut Option<Zxid>, first: Zxid) -> Result<(), StoreError> {
+    fn write_expected(
+        &self,
+        expected: &mut Option<Zxid>,
+        first: Zxid,
+        write: fn(&Self, &Path, &str, &[u8]) -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
         let Some(accepted) = self.accepted_epoch()? else {
             return Ok(());
         };
         let text = ExpectedLog { first, accepted }.to_text();
-        match self.write_whole(&self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
+        match write(self, &self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
             Ok(()) => *expected = Some(first),
             // The snapshot disk is full, but the log may be on a different disk, so keep logging. The previous
             // `zebu.expected-log` remains valid.
