@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
-use zebu_store::{StoreError, UnsyncedDirs};
+use zebu_store::StoreError;
 
 use crate::events::ServerNode;
 use crate::log_thread::Log;
@@ -15,12 +15,11 @@ use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 use crate::thread::guarded;
 
-/// Makes the data directories durable, and writes the first snapshot if one is needed.
+/// Writes the first snapshot if one is needed, and removes what an interrupted restore has left.
 ///
 /// # Errors
 /// If the disk fails.
-pub(crate) fn prepare_disk(shared: &Shared, dirs: UnsyncedDirs, needs_snapshot: bool) -> Result<(), StoreError> {
-    dirs.sync()?;
+pub(crate) fn prepare_disk(shared: &Shared, needs_snapshot: bool) -> Result<(), StoreError> {
     if needs_snapshot {
         snapshots::write_first(shared)?;
     }
@@ -54,13 +53,12 @@ impl StartingAlone {
     pub(crate) fn begin(
         shared: &Arc<Shared>,
         node: ServerNode,
-        dirs: UnsyncedDirs,
         needs_snapshot: bool,
     ) -> io::Result<(JoinHandle<()>, Self)> {
         let ((report, prepared), (host, given)) = (channel(), channel::<ServerHost>());
         let of_thread = shared.clone();
         let thread = guarded(shared, "zebu-node", move || {
-            let result = prepare_disk(&of_thread, dirs, needs_snapshot);
+            let result = prepare_disk(&of_thread, needs_snapshot);
             let is_prepared = result.is_ok();
             // Sending fails only if the start has already failed for another reason.
             let _ = report.send(result);

@@ -154,8 +154,9 @@ impl Server {
         // Do not write a snapshot of incomplete data: at the next start, the data would look complete.
         let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
         let (node, room, starting) = if is_distributed {
+            dirs.sync()?;
             let room = RoomThread::start(&shared)?;
-            prepare_disk(&shared, dirs, needs_snapshot)?;
+            prepare_disk(&shared, needs_snapshot)?;
             let host = start_writers(&shared)?;
             let data = ensemble::own_data(&shared.store, &recovered, recent)?;
             let driver = ensemble::start(node, host, data)?;
@@ -163,8 +164,8 @@ impl Server {
             let thread = guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?;
             (thread, room, None)
         } else {
-            let (thread, starting) = StartingAlone::begin(&shared, node, dirs, needs_snapshot)?;
-            (thread, None, Some(starting))
+            let (thread, starting) = StartingAlone::begin(&shared, node, needs_snapshot)?;
+            (thread, None, Some((starting, dirs)))
         };
         // If an error is returned after this point, `server` is dropped, which stops the threads started so far.
         let mut server = Self {
@@ -188,7 +189,8 @@ impl Server {
         }
         let workers = worker::start(&server.shared, &server.console, ports)?;
         server.threads.lock().extend(workers);
-        if let Some(starting) = starting {
+        if let Some((starting, dirs)) = starting {
+            dirs.sync()?;
             *server.room.get_mut() = RoomThread::start(&server.shared)?;
             starting.finish(start_writers(&server.shared)?)?;
         }

@@ -80,7 +80,7 @@ impl Store {
     }
 
     /// Like [`Store::open`], but does not sync the directories' own entries, so that the caller can do other work while
-    /// it waits for the disk. The caller must sync the returned [`UnsyncedDirs`] before it writes any data.
+    /// it waits for the disk. The caller must sync the returned [`UnsyncedDirs`] before it accepts any transaction.
     ///
     /// # Errors
     /// Same as [`Store::open`].
