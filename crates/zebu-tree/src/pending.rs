@@ -7,6 +7,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
+use core::mem;
 
 use foldhash::quality::FixedState;
 use hashbrown::{HashTable, hash_table};
@@ -96,6 +97,25 @@ struct NodeState {
 }
 
 impl NodeState {
+    /// Counts a child that the transaction `zxid` creates. If `cversion` has overflowed, the node keeps the maximum
+    /// value, because applying a transaction never lowers it.
+    fn add_child(&mut self, zxid: Zxid, cversion: i32) {
+        if cversion > self.stat.cversion {
+            self.stat.cversion = cversion;
+            self.stat.pzxid = zxid;
+        }
+        self.children += 1;
+    }
+
+    /// Replaces the data of the node at `path`.
+    fn set_data(&mut self, context: &RequestContext<'_>, path: &str, data: &[u8], version: i32) {
+        self.stat.version = version;
+        self.stat.mzxid = context.zxid;
+        self.stat.mtime = context.time.0;
+        self.data_len = data.len();
+        self.digest_prefix = digest::prefix(path, data);
+    }
+
     /// Computes the node's contribution to the tree digest.
     fn digest_at(&self, path: &str) -> u64 {
         match digest::covers(path) {
@@ -108,10 +128,17 @@ impl NodeState {
 /// Information for undoing the changes made by the current request.
 #[derive(Default)]
 struct Undo {
-    /// Records added by the request. Each entry contains the hash of the path, the path, and the previous record for
-    /// this path, if there was one.
-    replaced: Vec<(u64, Arc<str>, Option<Record>)>,
+    replaced: Vec<Replaced>,
     digest: u64,
+}
+
+/// A record that the current request has added or changed.
+struct Replaced {
+    path: Arc<str>,
+    /// Hash of the path.
+    hash: u64,
+    /// The record's previous zxid and state. `None` if the record was added.
+    before: Option<(Zxid, Option<NodeState>)>,
 }
 
 type Prepared = Result<Txn, ErrorCode>;
@@ -279,22 +306,33 @@ impl Pending {
         let path = canonical(path);
         let hash = self.hash.hash_one(path);
         let owner = state.as_ref().and_then(|state| self.session_of(state));
-        let path: Arc<str> = path.into();
-        let record = Record {
-            path: path.clone(),
-            hash,
-            zxid,
-            state,
-        };
-        let is_it = |other: &Record| other.path == record.path;
-        let replaced = match self.records.entry(hash, is_it, |other| other.hash) {
-            hash_table::Entry::Occupied(mut entry) => Some(core::mem::replace(entry.get_mut(), record)),
+        let is_it = |other: &Record| &*other.path == path;
+        let (record, before) = match self.records.entry(hash, is_it, |other| other.hash) {
+            hash_table::Entry::Occupied(entry) => {
+                let record = entry.into_mut();
+                let before = (
+                    mem::replace(&mut record.zxid, zxid),
+                    mem::replace(&mut record.state, state),
+                );
+                (record, Some(before))
+            }
             hash_table::Entry::Vacant(entry) => {
-                entry.insert(record);
-                None
+                let path = path.into();
+                (
+                    entry
+                        .insert(Record {
+                            path,
+                            hash,
+                            zxid,
+                            state,
+                        })
+                        .into_mut(),
+                    None,
+                )
             }
         };
-        self.undo.replaced.push((hash, path, replaced));
+        let path = record.path.clone();
+        self.undo.replaced.push(Replaced { path, hash, before });
         self.order.push_back(Place { zxid, hash, owner });
         if let Some(owner) = owner {
             self.owned.entry(owner).or_default().push_back(hash);
@@ -305,14 +343,21 @@ impl Pending {
     /// are harmless: they now refer to an earlier record, or to none.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
-            let Some((hash, path, replaced)) = self.undo.replaced.pop() else {
+            let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
                 break;
             };
             // Do not restore a record whose transaction has already been applied.
-            let replaced = replaced.filter(|record| record.zxid > self.applied);
+            let before = before.filter(|(zxid, _)| *zxid > self.applied);
             if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
-                match replaced {
-                    Some(record) => *entry.get_mut() = record,
+                match before {
+                    Some((zxid, state)) => {
+                        *entry.get_mut() = Record {
+                            path,
+                            hash,
+                            zxid,
+                            state,
+                        }
+                    }
                     None => {
                         entry.remove();
                     }
@@ -334,11 +379,12 @@ impl Pending {
         self.digest = self.digest.wrapping_add(digest);
     }
 
-    /// Records the new state of an existing node.
-    fn replace(&mut self, zxid: Zxid, path: &str, before: &NodeState, mut after: NodeState) {
-        self.count_out(path, before);
-        self.count_in(path, &mut after);
-        self.put(zxid, path, Some(after));
+    /// Records a change to an existing node, whose state so far is `node`.
+    fn change(&mut self, zxid: Zxid, path: &str, mut node: NodeState, change: impl FnOnce(&mut NodeState)) {
+        self.count_out(path, &node);
+        change(&mut node);
+        self.count_in(path, &mut node);
+        self.put(zxid, path, Some(node));
     }
 
     /// Records the deletion of a node. Does nothing if the node is already gone.
@@ -347,10 +393,10 @@ impl Pending {
         if let Some((parent_path, _)) = path::split(path)
             && let Some(parent) = self.node(tree, parent_path)
         {
-            let mut after = parent.clone();
-            after.children = after.children.saturating_sub(1);
-            after.stat.pzxid = after.stat.pzxid.max(zxid);
-            self.replace(zxid, parent_path, &parent, after);
+            self.change(zxid, parent_path, parent, |parent| {
+                parent.children = parent.children.saturating_sub(1);
+                parent.stat.pzxid = parent.stat.pzxid.max(zxid);
+            });
         }
         self.count_out(path, &node);
         self.put(zxid, path, None);
@@ -408,16 +454,10 @@ impl Pending {
                 ephemeral: mode.is_ephemeral(),
             },
         };
-        let mut after = parent.clone();
-        after.stat.cversion = after.stat.cversion.wrapping_add(1);
-        // If `cversion` overflows, the parent keeps the maximum value, because applying a transaction never lowers it.
-        let parent_cversion = after.stat.cversion;
-        after.stat.cversion = after.stat.cversion.max(parent.stat.cversion);
-        if parent_cversion > parent.stat.cversion {
-            after.stat.pzxid = context.zxid;
-        }
-        after.children += 1;
-        self.replace(context.zxid, parent_path, &parent, after);
+        let parent_cversion = parent.stat.cversion.wrapping_add(1);
+        self.change(context.zxid, parent_path, parent, |parent| {
+            parent.add_child(context.zxid, parent_cversion)
+        });
         let mut node = NodeState {
             stat: StatPersisted {
                 czxid: context.zxid,
@@ -498,14 +538,10 @@ impl Pending {
         let data = Value::from_option(readable.as_deref().map(str::as_bytes).or(data));
         self.check_quota(tree, path, 0, signed(data.len()) - signed(node.data_len))?;
         check_version(version, node.stat.version)?;
-        let mut after = node.clone();
-        after.stat.version = next_version(node.stat.version);
-        after.stat.mzxid = context.zxid;
-        after.stat.mtime = context.time.0;
-        after.data_len = data.len();
-        after.digest_prefix = digest::prefix(path, data.as_bytes());
-        let version = after.stat.version;
-        self.replace(context.zxid, path, &node, after);
+        let version = next_version(node.stat.version);
+        self.change(context.zxid, path, node, |node| {
+            node.set_data(context, path, data.as_bytes(), version)
+        });
         Ok(Txn::SetData {
             path: path.to_owned(),
             data,
@@ -519,13 +555,9 @@ impl Pending {
             node.acl.permits(Perms::WRITE, context.ids, tree.settings()),
             ErrorCode::NoAuth,
         )?;
-        let mut after = node.clone();
-        after.stat.version = -1;
-        after.stat.mzxid = context.zxid;
-        after.stat.mtime = context.time.0;
-        after.data_len = text.len();
-        after.digest_prefix = digest::prefix(CONFIG, text);
-        self.replace(context.zxid, CONFIG, &node, after);
+        self.change(context.zxid, CONFIG, node, |node| {
+            node.set_data(context, CONFIG, text, -1)
+        });
         Ok(Txn::Reconfig {
             path: CONFIG.to_owned(),
             data: Value::from_option(Some(text)),
@@ -550,11 +582,12 @@ impl Pending {
             ErrorCode::NoAuth,
         )?;
         check_version(version, node.stat.aversion)?;
-        let mut after = node.clone();
-        after.stat.aversion = next_version(node.stat.aversion);
-        after.acl = Rights::new(acl.clone(), &self.hash);
-        let version = after.stat.aversion;
-        self.replace(context.zxid, path, &node, after);
+        let version = next_version(node.stat.aversion);
+        let rights = Rights::new(acl.clone(), &self.hash);
+        self.change(context.zxid, path, node, |node| {
+            node.stat.aversion = version;
+            node.acl = rights;
+        });
         Ok(Txn::SetAcl {
             path: path.to_owned(),
             acl,

@@ -111,6 +111,7 @@ impl History {
     }
 
     /// Appends a transaction to the log and marks it as in flight. Returns its length in bytes.
+    #[inline]
     pub(super) fn enter(&mut self, record: TxnRecord, requester: Option<Requester>) -> usize {
         self.last_prepared = record.header.zxid;
         let len = self.log.push(&record);
@@ -146,6 +147,7 @@ impl History {
     }
 
     /// Takes the next transaction to apply, if there is one.
+    #[inline]
     pub(super) fn next_committed(&mut self) -> Option<InFlight> {
         let committed = self.committed;
         let next = self

@@ -54,13 +54,9 @@ impl Pending {
                 }
                 let cversion = parent.stat.cversion;
                 create.parent_cversion = create.parent_cversion.max(cversion.saturating_add(1));
-                let mut after = parent.clone();
-                if create.parent_cversion > cversion {
-                    after.stat.cversion = create.parent_cversion;
-                    after.stat.pzxid = zxid;
-                }
-                after.children += 1;
-                self.replace(zxid, parent_path, &parent, after);
+                self.change(zxid, parent_path, parent, |parent| {
+                    parent.add_child(zxid, create.parent_cversion)
+                });
                 let mut node = NodeState {
                     stat: StatPersisted {
                         czxid: zxid,
@@ -90,20 +86,17 @@ impl Pending {
             }
             Txn::SetData { path, data, version } => {
                 let node = self.node(tree, path)?;
-                let mut after = node.clone();
-                after.stat.version = *version;
-                after.stat.mzxid = zxid;
-                after.stat.mtime = context.time.0;
-                after.data_len = data.len();
-                after.digest_prefix = digest::prefix(path, data.as_bytes());
-                self.replace(zxid, path, &node, after);
+                self.change(zxid, path, node, |node| {
+                    node.set_data(context, path, data.as_bytes(), *version)
+                });
             }
             Txn::SetAcl { path, acl, version } => {
                 let node = self.node(tree, path)?;
-                let mut after = node.clone();
-                after.stat.aversion = *version;
-                after.acl = Rights::new(acl.clone(), &self.hash);
-                self.replace(zxid, path, &node, after);
+                let rights = Rights::new(acl.clone(), &self.hash);
+                self.change(zxid, path, node, |node| {
+                    node.stat.aversion = *version;
+                    node.acl = rights;
+                });
             }
             Txn::DeleteContainer { .. }
             | Txn::Reconfig { .. }
