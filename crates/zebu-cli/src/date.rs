@@ -1,4 +1,4 @@
-//! Formats times as the tools of Java ZooKeeper do.
+//! Formats times the way Java ZooKeeper's tools do.
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;

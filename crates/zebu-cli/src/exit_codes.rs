@@ -1,17 +1,17 @@
-//! The exit codes of the commands, for `--help` and for the page `docs/exit-codes.md`.
+//! Command exit codes, as listed in `--help` and `docs/exit-codes.md`.
 
 use std::fmt::Write as _;
 
 use crate::shell::client::ServersError;
 use crate::shell::protection::ProtectionError;
 
-/// The exit codes of a command, each with its meaning.
+/// A command's exit codes and their meanings.
 pub(crate) type Codes = [(u8, &'static str)];
 
-/// Exit code that the argument parser clap uses for invalid arguments.
+/// Exit code that clap, the argument parser, uses for invalid arguments.
 pub(crate) const INVALID_ARGUMENTS: (u8, &str) = (2, "invalid arguments");
 
-/// The reason why a command failed.
+/// Why a command failed.
 #[derive(Debug)]
 pub(crate) struct Failure {
     /// The exit code.

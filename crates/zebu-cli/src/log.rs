@@ -20,7 +20,7 @@ use zebu_server::config;
 use fields::Fields;
 use lines::Lines;
 
-/// Maximum size of the buffer in bytes. It holds several thousand lines.
+/// Maximum log buffer size in bytes, enough for several thousand lines.
 const BUFFERED_BYTES_MAX: usize = 1 << 20;
 /// Maximum time to wait for the last lines to be written before the process exits.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// report and the audit log.
 const ALWAYS: [&str; 2] = ["zebu_server::report=info", "zebu_server::audit=info"];
 
-/// A handle for the process's log.
+/// A handle to the process's log.
 #[derive(Clone)]
 pub(crate) struct Log {
     queue: Arc<Queue>,
@@ -41,7 +41,7 @@ impl Log {
     /// Starts the log. From now on, events and panics are written to standard error.
     ///
     /// # Errors
-    /// If the writing thread cannot be started.
+    /// If the writer thread cannot be started.
     pub(crate) fn start() -> std::io::Result<Self> {
         let queue = Arc::new(Queue::default());
         let taken = queue.clone();
@@ -72,7 +72,7 @@ impl Log {
         Ok(log)
     }
 
-    /// Applies the log format and the log level from a configuration to all following lines.
+    /// Applies the configured log format and level to all subsequent lines.
     pub(crate) fn configure(&self, config: &config::Log) {
         self.lines.set_format(config.format);
         (self.set_filter)(filter(config.level));
@@ -124,7 +124,7 @@ struct State {
     lines: Vec<u8>,
     /// Number of lines dropped since the last `take` because the buffer was full.
     lost: u64,
-    /// Whether the writing thread is still writing the lines from its last call to `take`.
+    /// Whether the writer thread is still writing the lines from its last call to `take`.
     is_writing: bool,
 }
 

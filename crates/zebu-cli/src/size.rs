@@ -1,10 +1,10 @@
-//! Formats sizes for people.
+//! Formats byte sizes in human-readable form.
 
 /// Formats a size using the largest unit that gives a value of at least 1.
 pub(crate) fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     let mut unit = "bytes";
-    // Tenths of the unit.
+    // The size, in tenths of the current unit.
     let mut tenths = u128::from(bytes) * 10;
     for larger in UNITS {
         if tenths < 10 * 1024 {

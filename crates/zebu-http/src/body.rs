@@ -1,4 +1,4 @@
-//! The body of a request.
+//! Request bodies.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use tokio::time::Instant;
 /// the timeout for one chunk. Without a minimum, a client trickling single bytes could hold its connection forever.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
-/// The body of a request. The server reads only as much of the body as the service requests.
+/// A request body. The server reads only as much of it as the service asks for.
 #[derive(Debug)]
 pub struct Body {
     source: Source,
-    /// Maximum time to wait for the next portion.
+    /// Maximum time to wait for the next chunk of the body.
     portion_time: Duration,
     /// Time spent waiting for the client so far.
     waited: Duration,
@@ -28,14 +28,14 @@ enum Source {
     Given(Option<Bytes>),
 }
 
-/// Reason why a body cannot be read.
+/// Why a request body cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BodyError {
     /// The body is longer than the service accepts.
     #[error("the body of the request is longer than {0} bytes")]
     TooLong(usize),
-    /// The client sends the body too slowly.
+    /// The client is sending the body too slowly.
     #[error("the client did not send the body of the request in time")]
     TooSlow,
     /// The connection closed before the end of the body, or a chunk length is invalid.
@@ -79,7 +79,7 @@ impl Body {
                 Ok(frame) => frame,
                 Err(error) => return Some(Err(BodyError::Incomplete(error))),
             };
-            // Skip the fields that may follow a body.
+            // Skip any trailer fields after the body.
             if let Ok(bytes) = frame.into_data() {
                 self.waited += begin.elapsed();
                 self.received_bytes += bytes.len() as u64;

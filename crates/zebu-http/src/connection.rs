@@ -25,7 +25,7 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of header fields in a request.
 const FIELDS_MAX: usize = 100;
 
-/// Serves the requests of a client one after the other, until either side closes the connection.
+/// Serves a client's requests one at a time, until either side closes the connection.
 pub(crate) async fn run(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, waiting: Arc<Waiting>) {
     let _ = socket.set_nodelay(true);
     let client = Client {
@@ -54,7 +54,7 @@ pub(crate) async fn run(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, wa
     }
 }
 
-/// The client of a connection.
+/// The client at the other end of a connection.
 struct Client {
     port: Arc<Port>,
     peer: SocketAddr,

@@ -27,7 +27,7 @@ use std::net::SocketAddr;
 use std::os::fd::RawFd;
 use std::pin::Pin;
 
-/// Answers the requests of a port.
+/// Answers the requests that arrive on a port.
 pub trait Service: Send + Sync + 'static {
     /// Answers a request. For a request without a body, the future is dropped when the connection breaks, or
     /// [`Limits::half_closed_time`] after the client closes its side. For a request with a body, the future runs to
@@ -43,7 +43,7 @@ pub trait Service: Send + Sync + 'static {
     /// Called when a client has connected without TLS to a port that also accepts TLS.
     fn connected_without_tls(&self) {}
 
-    /// Called after the TLS handshake with a client has failed, for example because of its certificate, and when a
-    /// connection is closed for lack of a file descriptor. By default, does nothing.
+    /// Called when a client's TLS handshake fails, for example because of its certificate, or when a connection is
+    /// closed because no file descriptor is available. Does nothing by default.
     fn refused(&self, _peer: SocketAddr, _cause: &str) {}
 }

@@ -1,4 +1,4 @@
-//! Accepts the connections to a port.
+//! Accepts connections on a port.
 
 use std::collections::HashMap;
 use std::io;
@@ -23,24 +23,24 @@ use crate::{Service, connection};
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
 /// Maximum number of clients being sent [`BUSY`] at any one time. Further connections are closed without a response.
 const REFUSALS_MAX: usize = 256;
-/// Response to a client that connects while all connections of the port are in use.
+/// Response sent to a client that connects while all of the port's connections are in use.
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain\r\ncontent-length: 40\r\nretry-after: 1\r\nconnection: close\r\n\r\nToo many connections; please try again.\n";
-/// Pause after a failure to accept a connection, for example if the process has too many open files.
+/// How long to pause after failing to accept a connection, for example because the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether a port accepts TLS and plain text.
+/// Whether a port accepts TLS, plaintext or both.
 #[derive(Clone)]
 pub enum Protection {
-    /// Only plain text.
+    /// Plaintext only.
     PlainText,
     /// Only TLS.
     Tls(Arc<TlsContext>),
-    /// TLS and plain text. The first bytes from the client show which one it uses.
+    /// Both TLS and plaintext. The client's first bytes show which one it is using.
     TlsOrPlainText(Arc<TlsContext>),
 }
 
 impl Protection {
-    /// Returns the keys and certificates of the port, if it accepts TLS.
+    /// Returns the port's keys and certificates, if it accepts TLS.
     #[must_use]
     pub const fn tls(&self) -> Option<&Arc<TlsContext>> {
         match self {
@@ -58,16 +58,16 @@ impl Protection {
     }
 }
 
-/// Limits for the connections to a port. In addition, the head of a request is limited to 64 KiB and 100 fields.
+/// Limits on a port's connections. In addition, a request head is limited to 64 KiB and 100 header fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Maximum number of open connections. At the limit, a new connection evicts the one that has waited longest for a
     /// request. If none has waited at least `request_time_min`, the new connection is refused with status 503.
     pub connections_max: usize,
-    /// Time limit for receiving the head of a request. It starts when the connection opens, or after the previous
-    /// response. The TLS handshake has a separate limit of the same length.
+    /// Time limit for receiving a request head, measured from when the connection opens or from the previous response.
+    /// The TLS handshake has a separate limit of the same length.
     pub request_time: Duration,
-    /// Minimum time that a client gets to send the head of a request, even if all connections are in use.
+    /// Minimum time a client is given to send a request head, even if all connections are in use.
     pub request_time_min: Duration,
     /// Timeout for receiving the next chunk of a request body, and for the client to read the next chunk of a response.
     pub portion_time: Duration,
@@ -88,14 +88,14 @@ impl Default for Limits {
     }
 }
 
-/// What all connections of a port share.
+/// State shared by all connections on a port.
 pub(crate) struct Port {
     pub(crate) protection: Protection,
     pub(crate) limits: Limits,
     pub(crate) service: Arc<dyn Service>,
 }
 
-/// Time at which a connection began to wait for a request. `None` while the server is answering a request.
+/// Time at which a connection started waiting for a request. `None` while the server is answering one.
 pub(crate) struct Waiting(Mutex<Option<Instant>>);
 
 impl Waiting {
@@ -120,7 +120,7 @@ impl Drop for Answering {
     }
 }
 
-/// The open connections of a port.
+/// A port's open connections.
 #[derive(Default)]
 struct Connections {
     tasks: JoinSet<()>,
@@ -206,7 +206,7 @@ impl Connections {
     }
 
     fn refuse(&mut self, port: &Port, socket: TcpStream) {
-        // Only clients of plain-text ports get a response. Other clients may expect a TLS handshake first.
+        // Respond only on plaintext ports. On other ports, the client may expect a TLS handshake first.
         if matches!(port.protection, Protection::PlainText) && self.refusals.len() < REFUSALS_MAX {
             let mut stream = Paced::new(socket, REFUSAL_TIME);
             self.refusals.spawn(async move {

@@ -1,4 +1,4 @@
-//! A request as services see it.
+//! An HTTP request, as passed to a service.
 
 use std::net::SocketAddr;
 
@@ -10,21 +10,21 @@ use crate::Body;
 /// A request.
 #[derive(Debug)]
 pub struct Request {
-    /// HTTP method. It may be a non-standard one.
+    /// HTTP method, which may be non-standard.
     pub method: Method,
     /// Decoded path. It begins with `/`, and may contain any character.
     pub path: String,
-    /// Decoded names and values of the query parameters, in their original order.
+    /// Decoded query parameter names and values, in their original order.
     pub query: Vec<(String, String)>,
     /// Header fields.
     pub headers: HeaderMap,
-    /// Address of the client. It is an IPv4 address if the client has connected with IPv4.
+    /// The client's address. This is an IPv4 address if the client connected over IPv4.
     pub peer: SocketAddr,
-    /// The client's certificate, which the server has verified. Empty if the client has not presented one.
+    /// The client's certificate, verified by the server. Empty if the client did not present one.
     pub certificates: Vec<PeerCertificate>,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
-    /// Body, which the service may read.
+    /// The request body, which the service may read.
     pub body: Body,
 }
 
@@ -37,8 +37,8 @@ impl Request {
     }
 }
 
-/// Decodes path and parameters. Returns `None` if the path does not begin with `/`, or if an escape sequence is
-/// invalid.
+/// Decodes the path and query parameters. Returns `None` if the path does not begin with `/`, or if an escape sequence
+/// is invalid.
 pub(crate) fn decode_target(uri: &Uri) -> Option<(String, Vec<(String, String)>)> {
     let path = decode(uri.path(), Plus::IsPlus).filter(|path| path.starts_with('/'))?;
     let pairs = uri.query().unwrap_or_default().split('&');

@@ -1,4 +1,4 @@
-//! A response as services make it.
+//! An HTTP response, as built by a service.
 
 use std::io;
 use std::pin::Pin;
@@ -22,20 +22,20 @@ pub struct Response {
     pub status: StatusCode,
     /// Header fields. The server adds the content length and the date.
     pub headers: HeaderMap,
-    /// Content of the response. For a `HEAD` request, the server sends the same header fields but not the content.
+    /// The response content. For a `HEAD` request, the server sends the same header fields but omits the content.
     pub content: Content,
 }
 
-/// Content of a response.
+/// Response content.
 #[derive(Debug)]
 pub enum Content {
     /// The whole content.
     Whole(Bytes),
     /// Content chunks, each sent as soon as it arrives, and the total length if known.
     ///
-    /// The content ends when the sender of the channel is dropped. If the sender reports an error, the connection is
-    /// closed, so the client notices that the content is incomplete. If the length is unknown, report every failure as
-    /// an error: the client cannot distinguish a dropped sender from the end of the content.
+    /// The content ends when the channel's sender is dropped. If the sender reports an error, the connection is closed,
+    /// so the client can tell that the content is incomplete. If the length is unknown, report every failure as an
+    /// error: the client cannot distinguish a dropped sender from the end of the content.
     Portions(mpsc::Receiver<io::Result<Bytes>>, Option<u64>),
 }
 
@@ -60,7 +60,7 @@ impl Response {
         }
     }
 
-    /// Sets a field of the head.
+    /// Sets a header field.
     #[must_use]
     pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.insert(name, value);
@@ -75,7 +75,7 @@ impl Response {
     }
 }
 
-/// The content of a response while it is sent.
+/// Response content that is being sent.
 pub(crate) struct Outgoing {
     content: Content,
     /// Marks the connection as busy until the content has been sent.

@@ -57,7 +57,7 @@ impl HttpThread {
         self.handle.spawn(task);
     }
 
-    /// Serves the connections to this port.
+    /// Starts serving connections on a port.
     ///
     /// # Errors
     /// If the socket cannot be used.
@@ -87,7 +87,7 @@ impl Drop for HttpThread {
     fn drop(&mut self) {
         self.ports = None;
         if let Some(thread) = self.thread.take() {
-            // Ignore a panic here: the panic hook has reported it.
+            // Ignore a panic in the thread: the panic hook has already reported it.
             let _ = thread.join();
         }
     }

@@ -14,7 +14,7 @@ use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Maximum number of bytes that are read ahead while a request is being answered. These bytes belong to later requests.
+/// Maximum number of bytes to read ahead while a request is being answered. These bytes belong to later requests.
 const AHEAD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream whose clones share one connection. Only the task that serves the connection uses the clones.
@@ -38,8 +38,8 @@ impl<S: AsyncRead + Unpin> Watched<S> {
         Self(Arc::new(Mutex::new(Inner { stream, ahead })))
     }
 
-    /// Returns when the connection is broken, or `patience` after the client has closed its side. Must not be called
-    /// while the body of a request is being received.
+    /// Waits until the connection breaks, or until `patience` has elapsed since the client closed its side. Must not be
+    /// called while a request body is being received.
     pub(crate) async fn given_up(&self, patience: Duration) {
         let end = std::future::poll_fn(|cx| self.0.lock().poll_end(cx)).await;
         if end.is_ok() {

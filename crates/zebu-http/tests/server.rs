@@ -1,4 +1,4 @@
-//! Tests a server over real sockets. Each test ends as soon as the server has reacted, without waiting for a fixed
+//! Tests a server over real sockets. Each test ends as soon as the server responds, rather than sleeping for a fixed
 //! time.
 
 #![allow(clippy::unwrap_used)]
@@ -18,10 +18,10 @@ use zebu_http::{BodyError, Content, HttpThread, Limits, Protection, Request, Res
 
 /// Timeout that expires only if the server is broken.
 const NEVER: Duration = Duration::from_secs(600);
-/// Short timeout for tests that wait until it expires.
+/// Short timeout for tests that expect it to expire.
 const SOON: Duration = Duration::from_millis(20);
 
-/// A service for tests. The path of a request selects the behaviour.
+/// A test service. The request path selects its behaviour.
 struct Example {
     /// Holds back the answers to `/wait`. Each permit that the test adds releases one answer.
     gate: Semaphore,
@@ -29,7 +29,7 @@ struct Example {
     waiting: Mutex<std::sync::mpsc::Sender<()>>,
     /// Notifies the test when the client has stopped reading the response to `/endless`.
     abandoned: std::sync::mpsc::Sender<()>,
-    /// Simulates a lack of file descriptors: while this is `true`, [`Service::may_use`] returns `false`.
+    /// Simulates running out of file descriptors: while this is `true`, [`Service::may_use`] returns `false`.
     is_short_of_descriptors: AtomicBool,
 }
 
@@ -94,7 +94,7 @@ struct Server {
     thread: HttpThread,
 }
 
-/// Limits that only a failing server reaches.
+/// Returns limits that are reached only if the server is broken.
 fn patient() -> Limits {
     Limits {
         connections_max: 64,
@@ -233,8 +233,7 @@ fn without_descriptors_only_an_idle_connection_makes_way() {
     assert_eq!(server.exchange(""), "");
     set_short(false);
     let mut idle = server.send("");
-    // Once another client has received its answer, the server must also have accepted the connection of the silent
-    // client.
+    // Once another client has received its answer, the server must also have accepted the silent client's connection.
     server.exchange(last_request("GET /"));
     set_short(true);
     assert!(server.exchange(last_request("GET /a")).ends_with("GET /a nobody"));

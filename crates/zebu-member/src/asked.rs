@@ -10,11 +10,11 @@ use zebu_zab::LearnerId;
 pub(crate) enum AskedBy {
     /// A client of this server.
     Here,
-    /// A client of an observer of this server.
+    /// A client of an observer attached to this server.
     Observer(LearnerId),
 }
 
-/// Unanswered requests to the leader from clients of this server and of its observers.
+/// Requests that the leader has not answered yet, from this server's clients and its observers' clients.
 #[derive(Debug)]
 pub(crate) struct Asked {
     /// Clients waiting for syncs, oldest first. The leader answers syncs in the order they were sent.

@@ -1,6 +1,6 @@
 //! Faults that the simulator injects into this crate, to verify that the simulator's checks detect them.
 
-/// A fault that the simulator can inject into a member. Available only with the cargo feature `faults`.
+/// A fault that the simulator can inject into a member. Available only with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A leader that was stalled steps down without first proposing its prepared transactions.
@@ -12,7 +12,7 @@ pub enum Fault {
     RevalidatesEarly,
     /// A leader accepts requests from learners while it is handing over its leadership.
     TakesRequestsAtTheEnd,
-    /// An observer without a log becomes leader or votes, although part of its history is only in memory.
+    /// An observer without a log votes or becomes leader, even though part of its history exists only in memory.
     VouchesForMemory,
     /// A leader that steps down closes its connections before it has sent the last commits.
     EndsLinksUnflushed,
@@ -31,7 +31,7 @@ pub enum Fault {
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// A server that forgets an unlogged configuration does not return to the newest one in its history.
+    /// A server that discards an unlogged configuration fails to revert to the newest one in its history.
     ForgetsLoggedConfig,
     /// A follower always asks to be woken again immediately, even if no work is due.
     WakesForNothing,

@@ -8,8 +8,8 @@ use crate::member::Member;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
-    /// Returns whether the disk will contain the whole state of the tree once all logged transactions are durable. If
-    /// not, unfinished snapshots must be abandoned.
+    /// Returns whether the disk will hold the tree's complete state once all logged transactions are durable. If not,
+    /// unfinished snapshots must be abandoned.
     pub const fn has_complete_log(&self) -> bool {
         self.node.is_from_disk() && !self.is_disk_behind
     }
@@ -20,8 +20,8 @@ impl<O: Outside> Member<O> {
         self.has_complete_log() && self.peer.is_trusted()
     }
 
-    /// Reads the history from disk again, and continues from there. If `truncate_after` is given, first removes the
-    /// later transactions from the log. Returns the end of the history.
+    /// Reloads the history from disk and continues from there. If `truncate_after` is given, first removes all later
+    /// transactions from the log. Returns the end of the history.
     pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
         out.release_files();
         if let Some(last) = truncate_after {
@@ -43,7 +43,8 @@ impl<O: Outside> Member<O> {
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
-            // With the tree, the directory no longer shows that its data was lost.
+            // Once the tree is installed, the data directory no longer shows that its data was lost, so record that
+            // first.
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();

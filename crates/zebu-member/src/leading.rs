@@ -13,7 +13,7 @@ use crate::fault::Fault;
 use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
 
-/// State of a leader.
+/// Leader state.
 #[derive(Debug, Default)]
 pub(crate) struct Leading {
     /// Syncs that are waiting for the quorum to confirm that this server is still the leader, oldest first.
@@ -42,7 +42,7 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// The answer to a learner asking whether a reconnecting client's session exists.
+    /// The pending answer to a learner that asked whether a reconnecting client's session exists.
     Revalidation {
         learner: LearnerId,
         session: SessionId,
@@ -141,7 +141,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    /// Handles a failure to open the port for learners.
+    /// Handles a failure to open the learner port.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -274,7 +274,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    // Effects requested by the peer of a leader.
+    // Effects requested by the peer while this server is the leader.
 
     pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {

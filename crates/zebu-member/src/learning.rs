@@ -16,10 +16,10 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// State of a learner. `R` is the data that accompanies a tree received from the leader.
+/// Learner state. `R` is the data that accompanies a tree received from the leader.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
-    /// Number of the connection to the leader.
+    /// Id of the connection to the leader.
     connection: u64,
     /// Requests that the leader has not answered yet.
     pub(crate) asked: Asked,
@@ -191,7 +191,7 @@ impl<O: Outside> Member<O> {
         if let Duty::Learning(learning) = &mut self.duty {
             learning.received = Some(received);
         }
-        // The tree of a Java leader may already contain changes from later transactions.
+        // A Java leader's tree may already contain changes from later transactions.
         self.replace_tree(out, tree, true);
         self.ask_peer(out, |peer, now, effects| peer.snapshot_loaded(zxid, now, effects))
     }
@@ -202,7 +202,7 @@ impl<O: Outside> Member<O> {
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
     }
 
-    // Effects requested by the peer of a learner.
+    // Effects requested by the peer while this server is a learner.
 
     pub(crate) fn learn(&mut self, out: &mut O, effect: LearnerEffect) -> Result<(), Stopped> {
         match effect {
@@ -315,7 +315,7 @@ impl<O: Outside> Member<O> {
         sessions
     }
 
-    /// Replaces all data on disk with the tree that the leader has sent.
+    /// Replaces all data on disk with the tree received from the leader.
     fn install(&mut self, out: &mut O, zxid: Zxid) -> Result<(), Stopped> {
         let Duty::Learning(learning) = &mut self.duty else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The order in which a member of an ensemble does its work.
+//! Determines the order in which an ensemble member does its work.
 //!
 //! [`Member`] connects a [`Node`](zebu_node::Node) (clients, transactions) with a [`Peer`](zebu_zab::Peer) (the
 //! ensemble), and decides the order in which work is done. The host program, which embeds this crate, does the work and

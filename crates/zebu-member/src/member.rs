@@ -1,4 +1,4 @@
-//! A member of an ensemble: its state, its events, and the work that results from them.
+//! An ensemble member: its state, its events, and the work they trigger.
 
 use alloc::collections::VecDeque;
 use alloc::string::ToString as _;
@@ -31,10 +31,10 @@ const MAKE_WAY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
 const LAST_ANSWERS_MS_MAX: u64 = 1000;
 
-/// Settings of a member.
+/// Member settings.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberConfig {
-    /// The id of this server.
+    /// This server's id.
     pub sid: Sid,
     /// `tickTime` in milliseconds.
     pub tick_ms: u64,
@@ -44,7 +44,7 @@ pub struct MemberConfig {
     pub leader_serves: bool,
     /// `readonlymode.enabled`: a server without a leader serves read-only clients.
     pub read_only_mode: bool,
-    /// `observerMasterPort`: observers learn from followers, which accept them on this port.
+    /// `observerMasterPort`: if set, observers sync from followers, which accept them on this port.
     pub observer_master_port: Option<u16>,
     /// How long an observer tries to connect to followers before falling back to the leader, in milliseconds.
     pub master_patience_ms: u64,
@@ -52,15 +52,15 @@ pub struct MemberConfig {
     pub observer_election_delay_ms: u64,
     /// `observer.reconnectDelayMs`.
     pub observer_reconnect_delay_ms: u64,
-    /// Limit on the backlog of transactions waiting for this server's disk while the other servers commit without it,
-    /// in bytes.
+    /// Maximum backlog, in bytes, of transactions waiting to be written to this server's disk while the other servers
+    /// commit without it.
     pub unlogged_bytes_max: usize,
     /// Whether this server has ever been in a committed ensemble configuration. Until it has, it keeps its original
     /// configuration files, which are its only source for the addresses to listen on and the servers to contact.
     pub was_member: bool,
 }
 
-/// A member of an ensemble. See the crate's documentation.
+/// An ensemble member. See the crate documentation.
 pub struct Member<O: Outside> {
     pub(crate) config: MemberConfig,
     pub(crate) node: Node<Conn<O>>,
@@ -69,24 +69,25 @@ pub struct Member<O: Outside> {
     pub(crate) peer: Peer,
     /// The current duty and its state.
     pub(crate) duty: Duty<O>,
-    /// Effects that the peer has requested but that have not been carried out yet.
+    /// Effects requested by the peer that have not been carried out yet.
     effects: VecDeque<Effect>,
     /// An empty list, kept to reuse its memory.
     spare: Vec<Effect>,
-    /// The last ensemble configuration received from another server, in serialized and in decoded form.
+    /// The last ensemble configuration received from another server, in both serialized and decoded form.
     pub(crate) last_read: Option<(Vec<u8>, Arc<QuorumConfig>)>,
     /// The committed ensemble configuration, in the serialized form that is sent to other servers.
     pub(crate) config_text: Vec<u8>,
     pub(crate) was_member: bool,
-    /// Whether the log on disk lacks applied transactions. This is the case on an observer with `syncEnabled=false`.
+    /// Whether some applied transactions are missing from the on-disk log, as happens on an observer with
+    /// `syncEnabled=false`.
     pub(crate) is_disk_behind: bool,
     pub(crate) role: MemberRole,
     pub(crate) early_clients: EarlyClients<Conn<O>>,
-    /// The server from which this observer learns.
+    /// The server that this observer syncs from.
     pub(crate) master: Master,
-    /// Number of the last connection to a leader.
+    /// Id of the most recent connection to a leader.
     pub(crate) connections: u64,
-    /// Set while the server is shutting down. It then takes no part in elections.
+    /// Set while the server is shutting down, during which it takes no part in elections.
     pub(crate) ending: Option<Ending>,
     /// Whether clients have connected, disconnected or sent requests since the last turn.
     hears_clients: bool,
@@ -106,15 +107,15 @@ pub(crate) struct Ending {
     pub(crate) has_left: bool,
 }
 
-/// The current duty of a member, and its state.
+/// A member's current duty and the state that goes with it.
 pub(crate) enum Duty<O: Outside> {
     /// The previous role has ended. The member finishes writing its log before looking for a leader.
     Settling(Settling),
-    /// The member looks for a leader.
+    /// The member is looking for a leader.
     Looking(Looking),
     /// The member is the leader, or has been elected and is waiting for its quorum.
     Leading(Leading),
-    /// The member follows or observes a leader, or is connecting to one.
+    /// The member is following or observing a leader, or is connecting to one.
     Learning(Learning<O::ReceivedTree>),
 }
 
@@ -184,7 +185,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Starts to look for a leader.
+    /// Starts looking for a leader.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -201,7 +202,7 @@ impl<O: Outside> Member<O> {
         &self.node
     }
 
-    /// Returns the peer, which handles elections and the replication of transactions.
+    /// Returns the peer, which handles elections and transaction replication.
     pub const fn peer(&self) -> &Peer {
         &self.peer
     }
@@ -310,7 +311,8 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
     }
 
-    /// Handles a part of the log that was read for a learner. `part` is `None` if the log does not contain that part.
+    /// Handles a part of the log that was read for a learner. `part` is `None` if the log does not contain the
+    /// requested transactions.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -318,7 +320,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, now, effects| peer.log_read(id, part, now, effects))
     }
 
-    // The election port.
+    // Election port events.
 
     /// Handles an election notification from another server.
     ///
@@ -365,7 +367,7 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles the oracle's answer in an ensemble of two servers. See [`Peer::oracle_said`].
+    /// Handles the oracle's answer in a two-server ensemble. See [`Peer::oracle_said`].
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -522,7 +524,7 @@ impl<O: Outside> Member<O> {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
         if self.effects.is_empty() {
-            // Exchange the buffers, which is faster than moving thousands of effects.
+            // Swap the buffers, which is faster than moving thousands of effects.
             let effects = VecDeque::from(core::mem::take(&mut self.spare));
             self.spare = core::mem::replace(&mut self.effects, effects).into();
         } else {
@@ -534,8 +536,9 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether the peer has committed a configuration that is not saved yet. Until it is saved, the proposed
-    /// configuration on disk must stay: after a crash, it would be the only record of a change that is in the log.
+    /// Returns whether the peer has committed a configuration that has not been saved yet. Until it is saved, the
+    /// proposed configuration must stay on disk: after a crash, it would be the only record of a change that is in the
+    /// log.
     pub(crate) fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
@@ -609,7 +612,7 @@ impl<O: Outside> Member<O> {
 
     // Shutdown.
 
-    /// Starts to shut down. A leader hands over its leadership. After this, call [`Member::turn`] until
+    /// Starts shutting down. A leader hands over its leadership. Afterwards, call [`Member::turn`] until
     /// [`Member::is_finished`] returns `true`.
     ///
     /// # Errors
@@ -649,8 +652,8 @@ impl<O: Outside> Member<O> {
         !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }
 
-    /// Returns whether accepted work still depends on other servers: the last proposals of a leader, or the requests
-    /// that a learner has forwarded.
+    /// Returns whether any accepted work still depends on other servers: a leader's final proposals, or requests that a
+    /// learner has forwarded.
     fn needs_others(&self) -> bool {
         self.node.role() == NodeRole::Leading || self.node.has_waiting()
     }

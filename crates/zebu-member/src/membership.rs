@@ -27,8 +27,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Returns the newest configuration in the history, which ends with `last`, if the history lacks the last proposed
-    /// one. See [`zebu_zab::Peer::config_logged`].
+    /// If the last proposed configuration is missing from the history, returns the newest one that the history does
+    /// contain. `last` is the end of the history. See [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;

@@ -28,7 +28,7 @@ pub fn decode_leaders(packet: &QuorumPacket<'_>) -> Result<LeaderMessage<Bytes>,
 /// Decodes a packet sent by a learner.
 ///
 /// # Errors
-/// If the packet does not come from a learner, or cannot be decoded.
+/// If the packet is not a learner message, or cannot be decoded.
 pub fn decode_learners(packet: QuorumPacket<'_>) -> Result<LearnerMessage<Bytes>, DecodeError> {
     LearnerMessage::decode_as(packet, Bytes::copy_from_slice)
 }

@@ -24,7 +24,7 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         message: &LearnerMessage<Bytes>,
     ) -> Result<(), Stopped> {
-        // Forward earlier requests of this server's own clients first, because one of these clients may have moved to
+        // Forward earlier requests from this server's own clients first, because one of those clients may have moved to
         // the observer.
         self.forward(out);
         let is_synced = self.peer.is_synced(id);
@@ -101,7 +101,7 @@ impl<O: Outside> Member<O> {
     }
 }
 
-/// Returns the body of a request in a form that cannot crash any leader. `None` if the request must be refused.
+/// Returns a request body in a form that cannot crash any leader, or `None` if the request must be refused.
 ///
 /// Source: `FollowerRequestProcessor.run`.
 fn passed_on(op: i32, body: &[u8]) -> Option<Cow<'_, [u8]>> {

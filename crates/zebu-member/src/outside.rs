@@ -1,4 +1,4 @@
-//! The disk and connections that a member of an ensemble needs in addition to a [`Host`].
+//! The disk and connections that an ensemble member needs in addition to a [`Host`].
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -12,17 +12,17 @@ use zebu_zab::{LearnerId, LogRead, Members, Proposal, RecentHistory};
 
 use crate::routes::Route;
 
-/// The disk of a member, its connections to other servers, and its saved ensemble configurations.
+/// A member's disk, connections to other servers, and saved ensemble configurations.
 ///
 /// When a function that can fail with [`Stopped`] returns `Ok`, its effect is durable. Messages on one connection
 /// arrive in order, but delivery is not guaranteed.
 pub trait Outside {
-    /// Clients, applied state and log.
+    /// The host, which provides the clients, the applied state and the log.
     type Host: Host;
     /// Data that accompanies a tree received from the leader. Kept until the tree has replaced the files on disk.
     type ReceivedTree;
 
-    /// Clients, applied state and log.
+    /// Returns the host, which provides the clients, the applied state and the log.
     fn host(&mut self) -> &mut Self::Host;
 
     /// Returns a random number below `end`, or 0 if `end` is 0.
@@ -42,14 +42,14 @@ pub trait Outside {
     /// If the disk fails.
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped>;
 
-    /// Returns the epoch of the history on disk. `last` is the last transaction of this history.
+    /// Returns the epoch of the on-disk history, whose last transaction is `last`.
     ///
     /// # Errors
     /// If the disk fails.
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped>;
 
-    /// Saves that this server is receiving its lost data from the leader of `epoch`, or with `None` that the data is
-    /// complete. In between, the server must not vote, even after a restart.
+    /// Records on disk that this server is recovering its lost data from the leader of `epoch`. Pass `None` once the
+    /// data is complete. Until then, the server must not vote, even after a restart.
     ///
     /// # Errors
     /// If the disk fails.
@@ -59,18 +59,18 @@ pub trait Outside {
     /// logs nothing until [`Outside::resume_files`].
     fn release_files(&mut self);
 
-    /// Continues the log after the transaction `last`, and allows snapshots again.
+    /// Resumes logging after transaction `last`, and allows snapshots again.
     fn resume_files(&mut self, last: Zxid);
 
-    /// Removes all transactions after `last` from the log, if possible. The member then reads the history again to find
-    /// out what remains. Called only while the files are released.
+    /// Removes all transactions after `last` from the log, if possible. The member then reloads the history to find out
+    /// what remains. Called only while the files are released.
     ///
     /// # Errors
     /// If the disk fails.
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped>;
 
-    /// Reads the tree and the history from disk again, and replaces the applied tree. Returns the end of the history.
-    /// Called only while the files are released and no client is being served.
+    /// Reloads the tree and history from disk, replacing the applied tree. Returns the end of the history. Called only
+    /// while the files are released and no client is being served.
     ///
     /// # Errors
     /// If the disk fails, or its files are invalid.
@@ -135,13 +135,13 @@ pub trait Outside {
     /// Flushes all queued messages to the sockets.
     fn flush_links(&mut self);
 
-    /// Returns the learners that have made progress in receiving a tree since the last call.
+    /// Returns the learners whose tree transfer has made progress since the last call.
     fn take_receiving_learners(&mut self) -> Vec<LearnerId>;
 
-    /// Returns whether any data of the leader's tree has arrived since the last call.
+    /// Returns whether any of the leader's tree data has arrived since the last call.
     fn take_leader_progress(&mut self) -> bool;
 
-    /// Closes all connections to the leader and to learners, and the port for learners.
+    /// Closes the learner port and all connections to the leader and to learners.
     fn end_links(&mut self);
 
     /// Reports an event for logs, statistics or checkers. The implementation may ignore it.
@@ -151,31 +151,31 @@ pub trait Outside {
 /// A port that accepts learners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerPort {
-    /// The quorum port of a leader.
+    /// The leader's quorum port.
     Quorum,
     /// The port on which a follower accepts observers (`observerMasterPort`).
     Observers,
 }
 
-/// The role of a member, as its clients see it.
+/// A member's role, as seen by its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberRole {
-    /// The server does not serve clients.
+    /// The server is not serving clients.
     Looking,
     /// The server has no leader, and serves only read-only clients.
     ReadOnly,
-    /// The server leads.
+    /// The server is the leader.
     Leader,
-    /// The server follows a leader.
+    /// The server is a follower.
     Follower,
-    /// The server observes a leader.
+    /// The server is an observer.
     Observer,
 }
 
 /// An event for logs, statistics or checkers.
 #[derive(Debug)]
 pub enum Event<'a> {
-    /// The server starts to look for a leader.
+    /// The server has started looking for a leader.
     Looking,
     /// The election has ended, whether or not a leader was found.
     Found,
@@ -190,14 +190,14 @@ pub enum Event<'a> {
     },
     /// The server has entered this role, or remains in it.
     Role(MemberRole),
-    /// The server starts to serve clients in this epoch.
+    /// The server has started serving clients in this epoch.
     Serving(Epoch),
     /// The server's role in the ensemble has ended.
     RoleOver {
         /// The reason.
         why: &'static str,
     },
-    /// This leader proposes transactions to its learners.
+    /// This leader is proposing transactions to its learners.
     Proposed(&'a [Proposal]),
     /// A quorum has logged everything up to this transaction, so this leader commits it.
     Committed(Zxid),
@@ -205,7 +205,7 @@ pub enum Event<'a> {
     ProposalReceived(Zxid),
     /// The leader has committed everything up to this transaction.
     CommitReceived(Zxid),
-    /// This server removes all transactions after this one, at the leader's request. They were never committed.
+    /// This server is removing all transactions after this zxid, at the leader's request. They were never committed.
     Truncating(Zxid),
     /// An ensemble configuration has taken effect.
     ConfigActivated(&'a QuorumConfig),
@@ -216,7 +216,7 @@ pub enum Event<'a> {
         /// The error.
         error: &'a ConfigTextError,
     },
-    /// A client's request to change the ensemble was refused.
+    /// A client's reconfiguration request was refused.
     ReconfigRefused(&'a ReconfigRefusal),
     /// The leader has answered a request that this server did not send.
     UnexpectedAnswer,

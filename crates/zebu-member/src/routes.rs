@@ -1,4 +1,4 @@
-//! Selects the server to learn from. Followers connect to the leader. Observers connect to a follower if configured to
+//! Selects the server to sync from. Followers connect to the leader. Observers connect to a follower if configured to
 //! do so.
 //!
 //! Source: `QuorumPeer.findLearnerMaster`, `Observer.findLearnerMaster`. Unlike zebu, an observer in Java ZooKeeper
@@ -14,7 +14,7 @@ use zebu_zab::Members;
 use crate::member::Member;
 use crate::outside::Outside;
 
-/// A server to learn from.
+/// A server to sync from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     /// Server id.
@@ -23,12 +23,12 @@ pub struct Route {
     pub addresses: Vec<HostPort>,
 }
 
-/// The server from which an observer learns.
+/// The server that an observer syncs from.
 #[derive(Debug, Default)]
 pub(crate) struct Master {
     /// The server to which the observer is connected, or was last connected.
     pub(crate) last: Option<Sid>,
-    /// Time at which the observer started to look for a server to learn from.
+    /// Time at which the observer started looking for a server to sync from.
     pub(crate) absent_since: Option<Millis>,
 }
 
@@ -45,7 +45,7 @@ impl<O: Outside> Member<O> {
         out.random_below(self.config.observer_reconnect_delay_ms)
     }
 
-    /// Returns the servers that can provide the history of `leader`, in the order they should be tried.
+    /// Returns the servers that can provide `leader`'s history, in the order they should be tried.
     pub(crate) fn routes(&mut self, out: &mut O, leader: Sid) -> Vec<Route> {
         let members = self.peer.members();
         let Some(port) = self.config.observer_master_port.filter(|_| self.peer.is_observer()) else {

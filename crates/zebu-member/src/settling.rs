@@ -19,13 +19,13 @@ const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 /// State between the end of a role and the next election.
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
-    /// Whether the history must be read from disk again, because the tree in memory differs from it.
+    /// Whether the history must be reloaded from disk because the in-memory tree differs from it.
     must_reload: bool,
-    /// The server does not look for a leader before this time.
+    /// Earliest time at which the server may start looking for a leader.
     pub(crate) not_before: Option<Millis>,
 }
 
-/// State of a server that looks for a leader.
+/// State of a server that is looking for a leader.
 #[derive(Debug, Default)]
 pub(crate) struct Looking {
     /// Time at which to start serving read-only clients if no leader has been found.
@@ -41,14 +41,14 @@ impl<O: Outside> Member<O> {
         // last transaction commits, so these replies may still be pending.
         self.commit(out)?;
         self.stop_serving(out);
-        // A voter must continue with the history on disk, because transactions that are only in memory can be lost.
+        // A voter must continue from its on-disk history, because transactions held only in memory can be lost.
         let must_reload = must_reload || self.vouches_for_memory();
         if !self.has(Fault::EndsLinksUnflushed) {
-            // Send the last commits, because clients of other servers are waiting for them.
+            // Flush the final commits, because other servers' clients are waiting for them.
             out.flush_links();
         }
         out.end_links();
-        // An observer waits for a random time before it looks for a leader. Source:
+        // An observer waits for a random delay before looking for a leader. Source:
         // `Observer.waitForObserverElectionDelay`.
         let not_before = self.peer.is_observer().then(|| {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
@@ -94,7 +94,7 @@ impl<O: Outside> Member<O> {
         self.look(out, self.node.applied(), None)
     }
 
-    /// Starts to look for a leader. `last` is the last transaction in this server's history.
+    /// Starts looking for a leader. `last` is the last transaction in this server's history.
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
         // If this server's disk is nearly full, another server should lead.
@@ -136,7 +136,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Starts to serve clients in an established epoch.
+    /// Starts serving clients in an established epoch.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
         if role == MemberRole::Leader {
             let membership = self.membership();
@@ -176,13 +176,13 @@ impl<O: Outside> Member<O> {
         let node = &mut self.node;
         let abandoned = out.host().read(|_, outputs| node.end_role(outputs));
         out.host().abandoned(abandoned);
-        // From now on, this server may apply transactions that are not committed. Remove all watches, so that no client
-        // is notified of such transactions.
+        // From now on, this server may apply uncommitted transactions. Remove all watches, so that no client is
+        // notified of them.
         out.host().forget_all_watches();
     }
 
-    /// Starts to serve the clients that were waiting for a leader, or closes their connections if this server still
-    /// does not serve clients.
+    /// Starts serving the clients that were waiting for a leader, or closes their connections if this server is still
+    /// not serving clients.
     pub(crate) fn release_early_clients(&mut self, out: &mut O) {
         let now = out.host().now();
         let node = &mut self.node;

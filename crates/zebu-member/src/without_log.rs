@@ -21,8 +21,8 @@ impl<O: Outside> Member<O> {
 
     /// Returns whether to log transactions.
     pub(crate) fn writes_log(&self) -> bool {
-        // A log must not contain gaps. So a server that becomes a voter first discards the transactions that are only
-        // in memory, by reading its history from disk again.
+        // A log must not contain gaps, so a server that becomes a voter first discards its memory-only transactions by
+        // reloading its history from disk.
         let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
         self.config.observer_writes_log || begins_to_vote
     }

@@ -14,8 +14,8 @@ use zebu_proto::Id;
 use zebu_tree::Settings;
 use zebu_tree::access::{DIGEST, IP, SUPER};
 
-/// Hash function of the digest scheme (`DigestAuthenticationProvider.digestAlg`). All servers of an ensemble must use
-/// the same function.
+/// Hash function for the digest scheme (`DigestAuthenticationProvider.digestAlg`). All servers in an ensemble must use
+/// the same one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are the algorithms' own")]
 pub enum DigestAlgorithm {
@@ -49,10 +49,10 @@ impl DigestAlgorithm {
     }
 }
 
-/// Configuration of authentication.
+/// Authentication settings.
 #[derive(Clone, Debug, Default)]
 pub struct AuthConfig {
-    /// Hash function of the digest scheme.
+    /// Hash function for the digest scheme.
     pub algorithm: DigestAlgorithm,
     /// Set if `DigestAuthenticationProvider.enabled` is false.
     pub digest_disabled: bool,

@@ -14,7 +14,7 @@ use crate::session::SessionHandle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnId(pub u64);
 
-/// A handle of a client connection.
+/// A handle to a client connection.
 pub trait Connection: Clone {
     /// Returns the connection's id.
     fn id(&self) -> ConnId;
@@ -22,7 +22,7 @@ pub trait Connection: Clone {
     /// Returns the identities that the client has authenticated as so far.
     fn ids(&self) -> Arc<[Id]>;
 
-    /// Returns the session of the connection; [`SessionId::NONE`] until the handshake is complete.
+    /// Returns the connection's session, or [`SessionId::NONE`] until the handshake is complete.
     fn session(&self) -> SessionId;
 }
 
@@ -40,18 +40,18 @@ pub enum Close {
 pub struct Answered {
     /// Opcode, as the client sent it.
     pub op: i32,
-    /// Whether the whole request was refused or could not be decoded. `false` for a multi with individual operations
-    /// refused, and for a read that returns an error.
+    /// Whether the whole request was refused or could not be decoded. `false` for a multi in which individual
+    /// operations were refused, and for a read that returns an error.
     pub is_refused: bool,
-    /// The client's number for the request.
+    /// The id that the client assigned to the request.
     pub xid: Xid,
     /// The zxid in the reply.
     pub zxid: Zxid,
     /// When the request was read from the socket.
     pub received: Millis,
-    /// When the node began to handle the request.
+    /// When the node started handling the request.
     pub taken: Millis,
-    /// Length of the request's frame.
+    /// Length of the request frame, in bytes.
     pub bytes: usize,
 }
 

@@ -6,7 +6,7 @@ use alloc::string::String;
 use zebu_proto::{Millis, WallMillis};
 use zebu_tree::Tree;
 
-/// Settings for the removal of containers and TTL nodes.
+/// Settings for removing containers and TTL nodes.
 ///
 /// Source: `org.apache.zookeeper.server.ContainerManager`.
 #[derive(Clone, Copy, Debug)]

@@ -16,7 +16,7 @@ use crate::watch::WatchTable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Access to a server's clients, applied state and log.
+/// Provides access to a server's clients, applied state and log.
 pub trait Host {
     /// A client's connection.
     type Conn: Connection;
@@ -30,7 +30,7 @@ pub trait Host {
     /// Returns the current time.
     fn now(&self) -> Now;
 
-    /// Returns the time on the monotonic clock. A host may override this to avoid reading the wall clock.
+    /// Returns the current monotonic time. A host may override this to avoid reading the wall clock.
     fn mono(&self) -> Millis {
         self.now().mono
     }
@@ -42,12 +42,12 @@ pub trait Host {
     /// this call.
     fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<Self::Conn>, &mut Self::Outputs) -> R) -> R;
 
-    /// Starts to make a batch durable. The driver passes one batch at a time.
+    /// Starts making a batch durable. The driver passes one batch at a time.
     ///
     /// Returns the batch if it is already durable. Otherwise the host calls `logged` once the batch is durable.
     ///
     /// # Errors
-    /// If the log cannot be written. This error is final.
+    /// If the log cannot be written. This error is fatal.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped>;
 
     /// Returns whether the disk has room for more client writes. If not, a leader or standalone server refuses writes,
@@ -83,7 +83,7 @@ pub trait Host {
 pub struct Progress {
     /// The last applied transaction before the ones covered by this report.
     pub before: Zxid,
-    /// The last transaction that is applied now.
+    /// The most recently applied transaction.
     pub applied: Zxid,
     /// Number of transactions applied since startup.
     pub count: u64,

@@ -1,4 +1,4 @@
-//! Sessions, watches and the order of requests.
+//! Sessions, watches and request ordering.
 //!
 //! The state is split into two values, because they are shared differently:
 //!

@@ -13,7 +13,7 @@ const AREA: &str = "certificate";
 /// Number of seconds in a day.
 const DAY: u64 = 24 * 3600;
 
-/// A use of key and trust stores.
+/// What a key store and trust store are used for.
 #[derive(Clone, Copy)]
 struct Purpose {
     /// The peers or port that the key store and trust store are used for.

@@ -1,4 +1,4 @@
-//! Checks the owner, the permissions and the files of the data directories. Reads only names and metadata.
+//! Checks the data directories' ownership, permissions and contents. Reads only file names and metadata.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -14,7 +14,7 @@ use crate::size::size;
 
 const AREA: &str = "data";
 
-/// Maximum number of names in one finding.
+/// Maximum number of file names listed in one finding.
 const NAMES_MAX: usize = 5;
 
 /// Warn if there are more snapshots than this and automatic purging is off: it suggests that nobody deletes old ones.
@@ -72,14 +72,14 @@ struct Contents {
     logs: Vec<String>,
     snapshots: Vec<String>,
     empty_snapshots: Vec<String>,
-    /// Files holding bytes that a server cut from a log.
+    /// Files holding bytes that a server truncated from a transaction log.
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
-    /// The file that marks an unfinished copy of a leader's data.
+    /// Marker files showing that a copy of the leader's data is unfinished.
     refills: Vec<String>,
     unknown: Vec<String>,
-    /// Files that do not belong to the owner of the directory.
+    /// Files whose owner differs from the directory's owner.
     foreign: Vec<String>,
     bytes: u64,
 }
@@ -327,10 +327,10 @@ fn secrets(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Returns the Kerberos keytabs that the JAAS file names.
+/// Returns the Kerberos keytabs listed in the JAAS file.
 fn keytabs(config: &Config) -> Vec<PathBuf> {
     let property = |name: &str| Some(config.sasl.properties.get(name)?.reveal().to_owned());
-    // If the file is invalid, the configuration check reports it.
+    // No need to report an invalid JAAS file: the configuration check does that.
     let file = config.sasl.jaas_file.as_ref();
     let Some(file) = file.and_then(|path| JaasFile::read(path, &property).ok()) else {
         return Vec::new();
@@ -350,7 +350,7 @@ fn keytabs(config: &Config) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Returns whether a configuration file contains the password of a key store.
+/// Returns whether a configuration file contains a key store password.
 fn has_password(file: &Path) -> bool {
     let text = fs::read(file).unwrap_or_default();
     String::from_utf8_lossy(&text).lines().any(|line| {

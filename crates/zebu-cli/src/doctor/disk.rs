@@ -21,9 +21,9 @@ const FILE_BYTES: usize = 1 << 20;
 const WRITE_BYTES: usize = 4 << 10;
 /// Maximum number of flushes to measure.
 const FLUSHES_MAX: usize = 200;
-/// Maximum duration of the measurement. No flush is started after this time.
+/// Time limit for the measurement. No new flush starts once it has elapsed.
 const MEASURING_MAX: Duration = Duration::from_secs(1);
-/// Time after which the disk counts as stuck.
+/// How long to wait before treating the disk as hung.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Warning threshold for the median flush time. Above it, a single client gets fewer than 100 writes per second.
@@ -34,7 +34,7 @@ const VERY_SLOW: Duration = Duration::from_secs(1);
 /// In-memory file systems (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost on reboot.
 const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
 
-/// Examines the disks of the data directories.
+/// Examines the disks that hold the data directories.
 pub(super) fn examine(config: &Config, findings: &mut Findings) {
     let (data, log) = (&config.data_dir, &config.data_log_dir);
     for directory in [data, log].iter().take(if data == log { 1 } else { 2 }) {

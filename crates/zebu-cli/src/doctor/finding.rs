@@ -1,15 +1,15 @@
-//! The findings of `zebu doctor`, and their output as text or JSON.
+//! `zebu doctor` findings, and their text and JSON output.
 
 use std::fmt::Write as _;
 
 use serde_json::json;
 
-/// Importance of a finding.
+/// How serious a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
-    /// The examined part is in order.
+    /// The check found nothing wrong.
     Good,
-    /// A fact that the user should know.
+    /// Something the user should know.
     Note,
     /// The server works, but may fail or slow down later.
     Warning,
@@ -28,11 +28,11 @@ impl Severity {
     }
 }
 
-/// One result of an examination.
+/// The result of a single check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
-    /// The examined part, for example `disk`.
+    /// The area that was checked, for example `disk`.
     pub(super) area: &'static str,
     /// What was found.
     pub(super) fact: String,
@@ -70,7 +70,7 @@ impl Findings {
         });
     }
 
-    /// Returns the importance of the worst finding.
+    /// Returns the highest severity among the findings.
     pub(super) fn worst(&self) -> Severity {
         let severities = self.0.iter().map(|finding| finding.severity);
         severities.max().unwrap_or(Severity::Good)
@@ -81,7 +81,7 @@ impl Findings {
         findings.filter(move |finding| !is_quiet || finding.severity >= Severity::Warning)
     }
 
-    /// Formats each finding as one line, followed by a line with advice, if there is any.
+    /// Formats each finding as one line, followed by a line of advice if it has any.
     pub(super) fn text(&self, is_quiet: bool) -> String {
         let mut text = String::new();
         for finding in self.shown(is_quiet) {

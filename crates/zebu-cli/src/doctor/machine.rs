@@ -1,12 +1,12 @@
-//! Checks the limit on open files, and whether a time service sets the machine's clock.
+//! Checks the open file limit, and whether a time service keeps the machine's clock in sync.
 
 use std::fs;
 use std::path::Path;
 
 use super::finding::{Findings, Severity};
 
-/// Recommended minimum for the limit on open files. Each connection needs a file descriptor, so a server with a lower
-/// limit and many clients refuses connections.
+/// Recommended minimum open file limit. Each connection needs a file descriptor, so a server with a lower limit and
+/// many clients refuses connections.
 const FILES_WANTED: u64 = 10_000;
 
 /// Names of programs that set the clock, as they appear in `/proc/PID/comm` (truncated to 15 characters).

@@ -14,7 +14,7 @@ use crate::status::answer::{Mode, Refusal};
 use crate::status::ask::{Ask, Seen};
 use crate::status::verdict::{self, Verdict};
 
-/// Settings in the response to `conf` that may differ between members.
+/// Settings in the `conf` response that may differ between members.
 const OWN_SETTINGS: [&str; 12] = [
     "clientPort",
     "clientPortAddress",
@@ -30,7 +30,7 @@ const OWN_SETTINGS: [&str; 12] = [
     "serverId",
 ];
 
-/// Maximum number of nodes in one finding.
+/// Maximum number of node paths listed in one finding.
 const PATHS_MAX: usize = 5;
 
 /// Warn if two clocks differ by more than this many milliseconds.
@@ -90,7 +90,7 @@ impl Members<'_> {
         list.cloned().unwrap_or_default()
     }
 
-    /// Reports settings that were changed in the configuration file after the server had started.
+    /// Reports settings that have changed in the configuration file since the server started.
     fn outdated(&self, seen: &[Seen], findings: &mut Findings) {
         let Some(config) = self.config else { return };
         let own_id = config
@@ -99,7 +99,8 @@ impl Members<'_> {
             .map_or(0, |sid| sid.0);
         let configured = seen.iter().filter_map(|one| one.configured.as_ref().ok());
         let mut own = configured.filter(|configured| configured.sid == Some(own_id));
-        // All standalone servers have id 0, so if there are several, there is no way to know which one uses this file.
+        // All standalone servers have id 0, so if there are several, there is no way to tell which one uses this
+        // configuration file.
         let (Some(own), None) = (own.next(), own.next()) else {
             return;
         };
@@ -193,7 +194,7 @@ fn by_whom(values: &BTreeMap<&str, Vec<String>>) -> String {
     values.collect::<Vec<_>>().join("; ")
 }
 
-/// Reports servers that have nearly reached their limit on open files.
+/// Reports servers that are close to their open file limit.
 fn open_files(seen: &[Seen], findings: &mut Findings) {
     for one in seen {
         let Ok(monitored) = &one.monitored else { continue };
@@ -210,7 +211,7 @@ fn open_files(seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Compares the clocks of the servers with the clock of this machine. Java servers do not report their time.
+/// Compares each server's clock with this machine's. Java servers do not report their time.
 fn clocks(seen: &[Seen], findings: &mut Findings) {
     let differences = seen
         .iter()

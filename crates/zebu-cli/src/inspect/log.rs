@@ -49,7 +49,7 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     checked
 }
 
-/// Prints the records, and calls `printed` for each of them.
+/// Prints the records, calling `printed` for each one.
 ///
 /// # Errors If a record has an impossible length or no end mark, the file cannot be read, or the output cannot be
 /// written.
@@ -117,7 +117,7 @@ pub(super) fn line(record: &Record, zone: &TimeZone) -> Result<String, DecodeErr
     ))
 }
 
-/// Returns the name of the operation and its fields.
+/// Returns the operation's name and fields as text.
 fn text(txn: &Txn) -> String {
     match txn {
         Txn::Create(create) => create_text(create),

@@ -15,9 +15,9 @@ use zebu_proto::txn::TxnHeader;
 
 use super::RECORD_BYTES_MAX;
 
-/// First bytes of a log file.
+/// Magic bytes at the start of a log file.
 pub(super) const MAGIC: &[u8] = b"ZKLG";
-/// Length of the header: magic, version and database id.
+/// Length of the file header: magic, version and database id.
 const HEADER_BYTES: usize = 16;
 /// Combined length of a record's checksum and length field, in bytes.
 const PREFIX_BYTES: usize = 12;
@@ -45,7 +45,7 @@ pub(super) enum RecordsError {
 pub(super) struct Record {
     /// Offset in the file.
     pub(super) offset: u64,
-    /// The checksum in the file.
+    /// The checksum stored in the log file.
     pub(super) checksum: i64,
     pub(super) body: Vec<u8>,
 }
@@ -56,7 +56,7 @@ impl Record {
         simd_adler32::adler32(&&*self.body).into()
     }
 
-    /// Returns the zxid of the transaction, or `None` if the body is too short for one.
+    /// Returns the transaction's zxid, or `None` if the body is too short to contain one.
     pub(super) fn zxid(&self) -> Option<Zxid> {
         // The zxid follows the session id and the cxid.
         let bytes = self.body.get(12..20)?.try_into().ok()?;

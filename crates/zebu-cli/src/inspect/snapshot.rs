@@ -106,7 +106,7 @@ pub(super) fn print_sizes(file: &SnapshotFile, out: &mut dyn Write) -> Result<()
     Ok(())
 }
 
-/// The path of the root is empty in a snapshot.
+/// Returns a path for display. Snapshots store the root's path as an empty string.
 pub(super) fn shown(path: &str) -> &str {
     if path.is_empty() { "/" } else { path }
 }
@@ -120,14 +120,14 @@ pub(super) fn is_below(path: &str, parent: &str) -> bool {
     path != "/" && path.strip_prefix(parent).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// Totals over a snapshot.
+/// Totals for a snapshot.
 #[derive(Default)]
 struct Summary {
     nodes: u64,
     sessions: Vec<(SessionId, i32)>,
     /// Number of nodes by `ephemeralOwner`.
     ephemerals: BTreeMap<i64, u64>,
-    /// The highest zxid in the metadata of the nodes, or the zxid in the file name if that is higher.
+    /// The highest zxid in any node's metadata, or the zxid in the snapshot's file name if that is higher.
     last: Zxid,
 }
 
@@ -149,7 +149,7 @@ pub(super) enum Part<'a> {
     Node(NodeRecord<'a>),
 }
 
-/// Passes the sessions and nodes of a snapshot to `handle`, and verifies the checksums.
+/// Passes a snapshot's sessions and nodes to `handle`, and verifies the checksums.
 pub(super) fn read(
     file: &SnapshotFile,
     handle: &mut dyn FnMut(Part<'_>) -> io::Result<()>,
@@ -164,7 +164,7 @@ pub(super) fn read(
 
 struct Parts<'h> {
     handle: &'h mut dyn FnMut(Part<'_>) -> io::Result<()>,
-    /// Error from `handle`, which ends the reading.
+    /// The error from `handle` that aborted the read.
     failed: Option<io::Error>,
 }
 

@@ -21,8 +21,8 @@ pub(super) fn inspected(path: &Path, data: bool, json: bool) -> Result<String, I
     Ok(String::from_utf8(out).unwrap())
 }
 
-/// Writes a log with the given transactions, whose zxids start at 1. Returns the data directory and the path of the log
-/// file.
+/// Writes a log containing the given transactions, with zxids starting at 1. Returns the data directory and the log
+/// file's path.
 pub(super) fn log_with(txns: impl IntoIterator<Item = Txn>) -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(Arc::new(RealDisk), StoreOptions::new(dir.path())).unwrap();
@@ -44,7 +44,7 @@ pub(super) fn log_with(txns: impl IntoIterator<Item = Txn>) -> (TempDir, PathBuf
     (dir, path)
 }
 
-/// Writes a snapshot with a session and the given nodes. Returns the data directory and the path of the snapshot.
+/// Writes a snapshot containing one session and the given nodes. Returns the data directory and the snapshot's path.
 pub(super) fn snapshot_with(nodes: &[(&str, &[u8])]) -> (TempDir, PathBuf) {
     let mut bytes = Vec::new();
     bytes.length(1);

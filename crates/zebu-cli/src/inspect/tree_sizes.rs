@@ -1,4 +1,4 @@
-//! For each node in a snapshot, the number of its descendants and the total size of its subtree.
+//! Computes the descendant count and total subtree size of each node in a snapshot.
 
 use zebu_store::SnapshotFile;
 
@@ -14,7 +14,7 @@ pub(super) struct Subtree {
     pub(super) depth: usize,
     /// Number of nodes below this node.
     pub(super) descendants: i64,
-    /// Total length of the data of this node and all nodes below it.
+    /// Total data length of this node and all its descendants.
     pub(super) bytes: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Formats the fields of a log line as `key=value`, which people can read and programs can parse.
+//! Formats log fields as `key=value`, which is both human-readable and easy to parse.
 
 use std::fmt::{self, Debug};
 
@@ -82,7 +82,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// Collects the output of a subscriber.
+    /// Captures a subscriber's output.
     #[derive(Clone, Default)]
     pub(in super::super) struct Written(Arc<Mutex<Vec<u8>>>);
 

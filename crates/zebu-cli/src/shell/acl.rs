@@ -3,14 +3,14 @@
 use thiserror::Error;
 use zebu_proto::{Acl, Perms};
 
-/// The reason why a string is not a valid ACL.
+/// Why a string is not a valid ACL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum AclError {
     /// An entry has fewer than two colons.
     #[error("{0:?} is not of the form scheme:id:perms")]
     Form(String),
-    /// A letter does not stand for a permission.
+    /// An entry contains an unknown permission letter.
     #[error("{letter:?} in {entry:?} is not a permission")]
     Perm {
         /// The letter.
@@ -20,7 +20,7 @@ pub(crate) enum AclError {
     },
 }
 
-/// The letter of each permission, in display order.
+/// The letter for each permission, in display order.
 const LETTERS: [(char, Perms); 5] = [
     ('c', Perms::CREATE),
     ('d', Perms::DELETE),
@@ -29,8 +29,8 @@ const LETTERS: [(char, Perms); 5] = [
     ('a', Perms::ADMIN),
 ];
 
-/// Parses a comma-separated list of entries, which may end with a comma. The id is between the first and the last colon
-/// of an entry, so it may contain colons. The subject of a certificate may contain commas too: `x509:CN=ann,O=Acme:r`.
+/// Parses a comma-separated list of ACL entries; a trailing comma is allowed. An entry's id runs from its first colon
+/// to its last, so the id may contain colons. A certificate subject may also contain commas: `x509:CN=ann,O=Acme:r`.
 ///
 /// # Errors
 /// If any entry is invalid. zkCli skips invalid entries instead, and may therefore set an incomplete ACL.

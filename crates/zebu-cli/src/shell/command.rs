@@ -124,15 +124,15 @@ pub(crate) struct Create {
     pub(crate) data: Option<Vec<u8>>,
     pub(crate) acl: Vec<Acl>,
     pub(crate) mode: CreateMode,
-    /// Time to live in milliseconds. Used only by create modes with a time to live.
+    /// TTL in milliseconds. Used only by the TTL create modes.
     pub(crate) ttl_ms: i64,
 }
 
-/// A change to the members of the ensemble.
+/// A change to the ensemble's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reconfig {
     pub(crate) members: Members,
-    /// Required version of the current configuration; −1 for any.
+    /// The version that the current configuration must have; −1 matches any version.
     pub(crate) config_id: i64,
     pub(crate) stat: bool,
 }
@@ -140,7 +140,7 @@ pub(crate) struct Reconfig {
 /// The new members, in one of the forms that the command accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Members {
-    /// Path of a file with the lines of a dynamic configuration.
+    /// Path to a dynamic configuration file.
     File(String),
     /// Comma-separated list of all members.
     All(String),
@@ -151,7 +151,7 @@ pub(crate) enum Members {
     },
 }
 
-/// Output format for the data of a node.
+/// Output format for node data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DataForm {
     Plain,
@@ -185,7 +185,7 @@ impl Limit {
     }
 }
 
-/// The reason why the words are not a valid command.
+/// Why the words are not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum UsageError {
@@ -195,7 +195,7 @@ pub(crate) enum UsageError {
     /// The command has no such option.
     #[error("{command} has no option -{option}")]
     Option { command: &'static str, option: String },
-    /// An option lacks its value.
+    /// An option is missing its value.
     #[error("{command} -{option} needs a value: {value}")]
     OptionValue {
         command: &'static str,
@@ -222,7 +222,7 @@ pub(crate) enum UsageError {
         least: i64,
         most: i64,
     },
-    /// The word is not one of the possible choices.
+    /// The word is not one of the allowed choices.
     #[error("{text:?} is not one of {choices}")]
     Choice { text: String, choices: &'static str },
     /// The data is not valid base64.
@@ -286,7 +286,7 @@ impl UsageError {
     }
 }
 
-/// Returns whether a surplus word is a version in the syntax from before ZooKeeper 3.5: `delete /a 3`.
+/// Returns whether an extra word is a version in the pre-3.5 ZooKeeper syntax, as in `delete /a 3`.
 fn is_old_version(spec: &Spec, word: &str) -> bool {
     spec.last_option() == Some("v") && word.parse::<i32>().is_ok()
 }
@@ -306,7 +306,8 @@ fn nearest(name: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// Returns the edit distance of two strings: how many letters must be inserted, removed or replaced to make them equal.
+/// Returns the edit distance between two strings: how many letters must be inserted, removed or replaced to make them
+/// equal.
 fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, x) in a.bytes().enumerate() {
@@ -321,7 +322,7 @@ fn distance(a: &str, b: &str) -> usize {
     row[b.len()]
 }
 
-/// What to do with words after the last argument of a command.
+/// What to do with extra words after a command's last argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Surplus {
     /// Reject the command. Extra words usually mean that text containing spaces was not quoted.
@@ -346,10 +347,10 @@ impl Command {
         Ok(Self::read(words, Surplus::Refused)?.map(|parsed| parsed.command))
     }
 
-    /// Like [`Command::parse`], but `surplus` selects what to do with surplus words.
+    /// Like [`Command::parse`], but `surplus` controls how extra words are handled.
     ///
     /// # Errors
-    /// The same as for [`Command::parse`].
+    /// Same as [`Command::parse`].
     pub(crate) fn read(words: &[Word], surplus: Surplus) -> Result<Option<Parsed>, UsageError> {
         let Some((name, rest)) = words.split_first() else {
             return Ok(None);
@@ -369,7 +370,7 @@ impl Command {
     }
 }
 
-/// The words of a command, separated into options and arguments.
+/// A command's words, split into options and arguments.
 struct Given {
     spec: &'static Spec,
     options: Vec<(&'static str, String)>,

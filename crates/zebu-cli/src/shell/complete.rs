@@ -16,7 +16,7 @@ pub(crate) struct Candidate {
     pub(crate) replacement: String,
 }
 
-/// Returns the completions of the last word of `line`, and the byte offset at which this word starts.
+/// Returns the completions for the last word of `line`, and the byte offset at which that word starts.
 pub(crate) fn complete(context: &Context, line: &str) -> (usize, Vec<Candidate>) {
     let Unfinished { before, last, start } = words::split_unfinished(line);
     let candidates = match before.split_first() {

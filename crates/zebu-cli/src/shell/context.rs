@@ -25,7 +25,7 @@ pub(crate) struct Settings {
     pub(crate) frame_bytes_max: usize,
     /// Whether to wait for the first connection. If there is none within `timeout`, the shell fails to start.
     pub(crate) wait_for_connection: bool,
-    /// TLS and SASL.
+    /// TLS and SASL settings.
     pub(crate) protection: Protection,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Creates the shell's state and starts to connect.
+    /// Creates the shell's state and starts connecting.
     ///
     /// # Errors
     /// If a thread cannot be started, or if `wait_for_connection` is set and no server can be reached in time.
@@ -193,7 +193,7 @@ impl Context {
         self.history.get(index).map(Vec::as_slice)
     }
 
-    /// Returns the latest history lines and their numbers.
+    /// Returns the most recent history lines and their numbers.
     pub(crate) fn last_lines(&self) -> Vec<(usize, String)> {
         let skipped = self.history.len().saturating_sub(HISTORY_SHOWN);
         self.history
@@ -205,8 +205,7 @@ impl Context {
     }
 }
 
-/// Waits until a connection attempt succeeds. The client pauses between attempts, so this loop does not use much CPU
-/// time.
+/// Waits until a connection attempt succeeds. The client pauses between attempts, so this loop uses little CPU.
 fn wait_for_connection(client: &Client, within: Duration) -> Result<(), ClientError> {
     let deadline = Instant::now() + within;
     loop {

@@ -1,4 +1,4 @@
-//! Errors of shell commands.
+//! Shell command errors.
 //!
 //! The first line of each message starts with zkCli's wording, because scripts search for that text. A hint suggests
 //! what to do next.
@@ -13,14 +13,14 @@ use super::command::UsageError;
 use super::path::NodePath;
 use super::protection::ProtectionError;
 
-/// The reason why a command failed.
+/// Why a command failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum ShellError {
     /// The words are not a valid command.
     #[error("{error}")]
     Usage {
-        /// The error in the command.
+        /// What is wrong with the command.
         error: UsageError,
         /// First word of the command.
         name: Option<String>,
@@ -30,7 +30,7 @@ pub(crate) enum ShellError {
     Client {
         /// The client's error.
         error: ClientError,
-        /// The node that the request concerns, if any.
+        /// The node that the request refers to, if any.
         target: Target,
     },
     /// The command needs a session, but the session is closed.
@@ -45,7 +45,7 @@ pub(crate) enum ShellError {
     /// The quota would be nested: a node above or below this one already has a quota.
     #[error("{path} lies {relation} {other}, which has a quota")]
     QuotaNested {
-        /// The node that the user named.
+        /// The node specified by the user.
         path: String,
         /// `above` or `below`.
         relation: &'static str,
@@ -65,7 +65,7 @@ pub(crate) enum ShellError {
         deleted: usize,
         /// Total number of nodes to delete.
         total: usize,
-        /// The reason why the next transaction failed.
+        /// Why the next delete transaction failed.
         error: Box<Self>,
     },
     /// The user lacks permission to read some nodes.
@@ -79,7 +79,7 @@ pub(crate) enum ShellError {
     /// TLS or SASL cannot be used with the given options and Java client settings.
     #[error(transparent)]
     Protection(#[from] ProtectionError),
-    /// A file that the command names cannot be read.
+    /// A file named in the command cannot be read.
     #[error("cannot read {path}: {source}")]
     File {
         /// Path of the file.
@@ -123,11 +123,11 @@ impl Target {
 
 /// Attaches a request's target to its error.
 pub(crate) trait On<T> {
-    /// Attaches the path of the node that could not be read to the error.
+    /// Tags the error with the path of the node that could not be read.
     fn reading(self, path: impl Into<String>) -> Result<T, ShellError>;
-    /// Attaches the path of the node that could not be changed to the error.
+    /// Tags the error with the path of the node that could not be changed.
     fn writing(self, path: impl Into<String>) -> Result<T, ShellError>;
-    /// Attaches the path of the node that could not be created to the error.
+    /// Tags the error with the path of the node that could not be created.
     fn creating(self, path: impl Into<String>) -> Result<T, ShellError>;
 }
 
@@ -188,7 +188,7 @@ impl ShellError {
         }
     }
 
-    /// Returns the path of the node that the error concerns.
+    /// Returns the path of the node that the error refers to.
     pub(crate) fn path(&self) -> Option<&str> {
         match self {
             Self::Client { target, .. } => target.path(),

@@ -19,7 +19,7 @@ pub(crate) const fn state_name(state: SessionState) -> &'static str {
     }
 }
 
-/// Returns the state, type and path of an event.
+/// Returns an event's state, type and path.
 ///
 /// Source: `org.apache.zookeeper.Watcher.Event`.
 fn parts(event: &Event) -> (&'static str, String, Option<&str>) {

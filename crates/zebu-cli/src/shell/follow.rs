@@ -13,8 +13,8 @@ use super::events;
 use super::sink::{Format, Sink};
 use super::words::Word;
 
-/// Capacity of the queue of events to print. When the queue is full, the session's thread waits and does not read from
-/// the server.
+/// Capacity of the queue of events waiting to be printed. While the queue is full, the session's thread blocks and
+/// stops reading from the server.
 const EVENTS_MAX: usize = 1024;
 
 /// Runs the command, and then prints events until the session is closed.

@@ -1,4 +1,4 @@
-//! The interactive prompt of the shell.
+//! The shell's interactive prompt.
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ pub(super) fn run(settings: Settings, servers: Servers, format: Format) -> Resul
     editor.set_helper(Some(Completion(context.clone())));
     let history = history_file();
     if let Some(history) = &history {
-        // Ignore errors: the history file does not exist before the first use.
+        // Ignore errors: on first use, there is no history file yet.
         let _ = editor.load_history(history);
     }
     let result = read_commands(&mut editor, &context, format, history.as_deref());
@@ -90,7 +90,8 @@ fn read_commands(
     }
 }
 
-/// Returns whether to save a line in the history file. Blank lines and lines with credentials are not saved.
+/// Returns whether a line should be saved in the history file. Blank lines and lines containing credentials are not
+/// saved.
 fn is_worth_saving(text: &str) -> bool {
     let firsts = || text.lines().filter_map(|line| line.split_whitespace().next());
     firsts().next().is_some() && !firsts().any(|first| first.eq_ignore_ascii_case("addauth"))

@@ -1,4 +1,4 @@
-//! The settings of a Java client: system properties, and the file that is passed to `zkCli.sh -client-configuration`.
+//! Java client settings: system properties, and the file passed to `zkCli.sh -client-configuration`.
 //!
 //! Source: `ZKClientConfig`.
 
@@ -19,10 +19,10 @@ const VARIABLES: [&str; 5] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Maximum size of a file with settings.
+/// Maximum size of a settings file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// Properties of a Java client. If a property is set several times, the last value takes effect.
+/// Java client properties. If a property is set more than once, the last value wins.
 #[derive(Debug, Default)]
 pub(crate) struct JavaProperties(BTreeMap<String, (String, Place)>);
 
@@ -42,7 +42,7 @@ impl JavaProperties {
         }
     }
 
-    /// Adds the properties in a file. They take precedence over those in the environment.
+    /// Adds the properties from a file. They override those from the environment.
     ///
     /// # Errors
     /// If the file cannot be read, or is not a properties file.
@@ -76,7 +76,7 @@ impl JavaProperties {
         self.0.insert(name.to_owned(), (value, place));
     }
 
-    /// Returns the value of a property; `None` if it is not set or empty.
+    /// Returns a property's value, or `None` if it is unset or empty.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let (value, _) = self.0.get(name)?;
         (!value.is_empty()).then_some(value)

@@ -1,11 +1,11 @@
-//! The results of commands, independent of the output format.
+//! Command results, independent of the output format.
 
 use zebu_proto::{Acl, SessionId, Stat};
 
 use super::command::DataForm;
 use super::quota::Numbers;
 
-/// A result of a command. Most commands have one result, but recursive listings have one per node.
+/// A command result. Most commands produce one, but recursive listings produce one per node.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
     /// The command succeeded and returns no value.
@@ -17,7 +17,7 @@ pub(crate) enum Outcome {
         stat: Stat,
         show_stat: bool,
     },
-    /// One path of a recursive listing.
+    /// One path in a recursive listing.
     Path(String),
     /// A node's data. `None` means null.
     Data {
@@ -38,28 +38,28 @@ pub(crate) enum Outcome {
         stat: Stat,
         show_stat: bool,
     },
-    /// A number of nodes.
+    /// A node count.
     Count(usize),
     /// The server has caught up with the leader.
     Synced,
     /// A complete list of paths.
     Paths(Vec<String>),
-    /// The identities that the server has accepted for the connection, each as scheme and user.
+    /// The identities that the server has accepted for the connection, as (scheme, user) pairs.
     Identities(Vec<(String, String)>),
-    /// The limits and the usage of a node's quota.
+    /// A node's quota limits and usage.
     Quota {
         path: String,
         limits: Numbers,
         usage: Numbers,
     },
-    /// A warning, although the command succeeded.
+    /// A warning from a command that succeeded.
     Warning(String),
-    /// Text for people, such as help.
+    /// Human-readable text, such as help.
     Text(String),
-    /// Text with a specific field name in JSON.
+    /// Text that appears under the field `name` in JSON output.
     Named { name: &'static str, text: String },
     /// A session was opened.
     Connected { servers: String, session: SessionId },
-    /// The latest history lines and their numbers.
+    /// The most recent history lines and their numbers.
     History(Vec<(usize, String)>),
 }

@@ -24,7 +24,7 @@ pub(crate) enum PathError {
     /// The path ends with a slash.
     #[error("Path must not end with / character")]
     TrailingSlash(String),
-    /// A component of the path is empty, `.` or `..`, or contains an invalid character.
+    /// A path component is empty, `.` or `..`, or contains an invalid character.
     #[error("Invalid path string \"{path}\" caused by {reason} @{index}")]
     Component {
         path: String,
@@ -35,7 +35,7 @@ pub(crate) enum PathError {
 }
 
 impl PathError {
-    /// Returns the reason why `path` is invalid.
+    /// Determines why `path` is invalid.
     fn of(path: &str) -> Self {
         if path.is_empty() {
             return Self::Empty;
@@ -85,7 +85,7 @@ impl PathError {
 }
 
 impl NodePath {
-    /// Parses the absolute path of a node.
+    /// Parses an absolute node path.
     ///
     /// # Errors
     /// If the path is invalid.
@@ -113,7 +113,7 @@ impl NodePath {
         &self.0
     }
 
-    /// Returns the path of the parent. The root is its own parent.
+    /// Returns the parent's path. The root is its own parent.
     pub(crate) fn parent(&self) -> &str {
         path::event_parent(&self.0)
     }

@@ -28,7 +28,7 @@ const BYTES: &str = "bytes";
 pub(crate) struct Numbers(BTreeMap<String, i64>);
 
 impl Numbers {
-    /// Parses the data of a limits node or a usage node. Missing and invalid numbers count as −1.
+    /// Parses the data in a quota's limits node or usage node. Missing or invalid numbers are treated as −1.
     fn parse(data: &[u8]) -> Self {
         let text = String::from_utf8_lossy(data);
         let pairs = text.split([',', ';']).filter_map(|pair| {
@@ -107,7 +107,7 @@ impl<'a> Quota<'a> {
         }
     }
 
-    /// Reads the limits and the usage.
+    /// Reads the quota's limits and usage.
     pub(crate) fn list(&self) -> Result<Outcome, ShellError> {
         Ok(Outcome::Quota {
             path: self.shown.into(),
@@ -158,8 +158,8 @@ impl<'a> Quota<'a> {
         Ok(())
     }
 
-    /// Creates the nodes of a quota: first the ancestors, then the limits, and finally the usage, which the server then
-    /// keeps up to date.
+    /// Creates the quota's nodes: first the ancestors, then the limits node, and finally the usage node, which the
+    /// server then keeps up to date.
     fn create(&self, limits: &[(Limit, i64)]) -> Result<(), ShellError> {
         let mut numbers = Numbers::default();
         for limit in [Limit::SoftNodes, Limit::SoftBytes, Limit::HardNodes, Limit::HardBytes] {
@@ -226,7 +226,7 @@ impl<'a> Quota<'a> {
         }
     }
 
-    /// Removes the given limits. If none are given, removes the whole quota and all ancestors that become empty.
+    /// Removes the given limits. If none are given, removes the whole quota, along with any ancestor nodes left empty.
     pub(crate) fn delete(&self, limits: &[Limit]) -> Result<(), ShellError> {
         let mut numbers = self.read(LIMITS)?;
         if !limits.is_empty() {

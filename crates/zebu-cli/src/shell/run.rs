@@ -460,7 +460,7 @@ impl Nodes<'_> {
     }
 }
 
-/// Returns the configuration version and the servers' client addresses in one line.
+/// Returns the configuration version and the servers' client addresses on one line.
 ///
 /// Source: `org.apache.zookeeper.server.util.ConfigUtils.getClientConfigStr`.
 fn clients_of(config: &str) -> String {
@@ -471,7 +471,7 @@ fn clients_of(config: &str) -> String {
             version = value.trim();
         }
         if let Some((_, client)) = value.split_once(';').filter(|_| key.trim().starts_with("server.")) {
-            // The client port may be followed by another `;` and the port for TLS.
+            // The client port may be followed by another `;` and the TLS port.
             let client = client.split(';').next().unwrap_or_default().trim();
             match client.contains(':') {
                 true => clients.push(client.to_owned()),
@@ -483,7 +483,7 @@ fn clients_of(config: &str) -> String {
     format!("{version} {}", clients.join(","))
 }
 
-/// Returns the lines of a dynamic configuration that describe members.
+/// Returns the member lines from a dynamic configuration.
 fn members_of(text: &str) -> String {
     let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines

@@ -1,4 +1,4 @@
-//! Writes the results of commands as text or JSON.
+//! Writes command results as text or JSON.
 
 use std::io::{self, Write};
 
@@ -14,13 +14,13 @@ use super::{json, text};
 pub(crate) enum Format {
     /// Human-readable text. Scripts that parse zkCli's output can parse it too.
     Text,
-    /// Exactly the lines that zkCli.sh prints, each on the same output stream.
+    /// Exactly the lines that zkCli.sh prints, each written to the same stream that zkCli.sh uses.
     ZkCli,
     /// One JSON document per command.
     Json,
 }
 
-/// Writes the results of commands.
+/// Writes command results.
 pub(crate) struct Sink<'a> {
     format: Format,
     zone: TimeZone,
@@ -123,8 +123,8 @@ pub(crate) fn write_error(error: &ShellError, format: Format, out: &mut dyn Writ
     }
 }
 
-/// Writes control characters as visible text. Otherwise, data from a server could control the terminal, for example
-/// move the cursor or clear the screen. Line feeds and tabs are kept.
+/// Escapes control characters other than line feeds and tabs. Otherwise, data from a server could control the terminal,
+/// for example by moving the cursor or clearing the screen.
 pub(crate) struct ForTerminal<W>(pub(crate) W);
 
 impl<W: Write> Write for ForTerminal<W> {

@@ -13,7 +13,7 @@ pub(crate) struct Spec {
     pub(crate) examples: &'static [&'static str],
 }
 
-/// Identifies a command in the code.
+/// Identifies a shell command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the table describes each command")]
 pub(crate) enum Verb {
@@ -84,7 +84,7 @@ impl Spec {
         usage
     }
 
-    /// Finds a command by its exact name or, if there is none, ignoring case.
+    /// Finds a command by its exact name, falling back to a case-insensitive match.
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
         COMMANDS.iter().find(|spec| spec.name == name).or_else(|| {
             let alias = if name == "exit" { "quit" } else { name };

@@ -1,4 +1,4 @@
-//! Commands that apply to a node and all nodes below it.
+//! Commands that operate on a node and all its descendants.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use super::error::{On as _, ShellError, Target};
 const AHEAD: usize = 64;
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
 const TXN_BYTES_MAX: usize = 512 * 1024;
-/// Bytes reserved for the headers and the version of each delete in a transaction. The path is counted separately.
+/// Bytes reserved for each delete's headers and version in a transaction. The path is counted separately.
 const DELETE_BYTES: usize = 32;
 
 /// Whether a walk continues after a node.
@@ -176,7 +176,7 @@ pub(crate) fn delete(
     Ok(deleted)
 }
 
-/// Returns how many of the paths fit into the next transaction. The result is at least 1.
+/// Returns how many of the paths fit in the next transaction; always at least 1.
 fn txn_len(paths: &[String], batch: usize) -> usize {
     let mut bytes = 0;
     let fit = paths

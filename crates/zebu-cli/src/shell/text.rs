@@ -78,7 +78,7 @@ pub(crate) fn write(outcome: &Outcome, zone: &TimeZone, out: &mut dyn Write) -> 
         }
         Outcome::Warning(text) => writeln!(out, "[Warning]: {text}"),
         Outcome::Text(text) | Outcome::Named { name: _, text } => writeln!(out, "{text}"),
-        // Print nothing, because the prompt shows the state of the connection.
+        // Print nothing, because the prompt shows the connection state.
         Outcome::Connected { .. } => Ok(()),
         Outcome::History(lines) => {
             for (number, line) in lines {
@@ -153,7 +153,7 @@ mod tests {
         String::from_utf8(out).unwrap()
     }
 
-    /// The expected output was recorded from zkCli of ZooKeeper 3.8.
+    /// The expected output was recorded from ZooKeeper 3.8's zkCli.
     #[test]
     fn a_stat_has_the_lines_of_zk_cli() {
         let stat = Stat {

@@ -5,7 +5,7 @@
 //! backslashes are ordinary characters, as in zkCli. JSON and Windows paths therefore need no escaping: `set /a
 //! {"x":1}`. Adjacent quoted parts form one word: `'it'"'"'s'`.
 //!
-//! A line may contain invalid UTF-8, because the data of a node can be any bytes.
+//! A line may contain invalid UTF-8, because node data can be arbitrary bytes.
 
 use std::iter::Peekable;
 
@@ -48,7 +48,7 @@ impl Word {
     }
 }
 
-/// The error for a quote that is not closed.
+/// The error for an unclosed quote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the quote {0} is not closed")]
 pub(crate) struct Unclosed(char);
@@ -85,7 +85,7 @@ pub(crate) fn lines(text: &str) -> Vec<&str> {
 pub(crate) struct Unfinished {
     /// All words except the last one.
     pub(crate) before: Vec<Word>,
-    /// The beginning of the last word, as far as it has been typed. Empty if the line ends with a blank.
+    /// The part of the last word typed so far. Empty if the line ends with whitespace.
     pub(crate) last: String,
     /// Byte offset of the last word in the line. If the word starts with a quote, this is the offset of the quote.
     pub(crate) start: usize,

@@ -1,4 +1,4 @@
-//! Supports the options and the output of zkCli.sh, for scripts that were written for it.
+//! Supports zkCli.sh's options and output format, so that scripts written for it keep working.
 //!
 //! Source: `org.apache.zookeeper.ZooKeeperMain`.
 
@@ -16,7 +16,7 @@ use super::error::ShellError;
 use super::events;
 use super::sink::Format;
 
-/// Exit code of zkCli for an unknown command. Unix shells use the same code.
+/// zkCli's exit code for an unknown command. Unix shells use the same code.
 const COMMAND_NOT_FOUND: u8 = 127;
 
 impl Shell {
@@ -24,7 +24,7 @@ impl Shell {
     /// them, because they are long options with a single dash.
     ///
     /// # Errors
-    /// If an option lacks its value.
+    /// If an option is missing its value.
     pub(super) fn take_zk_cli_options(&mut self) -> Result<(), ShellError> {
         if self.zkcli {
             self.protection.java_flags = true;
@@ -62,7 +62,7 @@ impl Shell {
     }
 }
 
-/// Removes and returns the second word. It is the value of `option`, which is the first word.
+/// Removes and returns the second word, which is the value of the first word, `option`.
 fn value_of(words: &mut VecDeque<OsString>, option: &'static str, value: &'static str) -> Result<String, UsageError> {
     let command = "zebu shell";
     let found = words
@@ -110,8 +110,8 @@ pub(super) fn announce() -> Announce {
 
 /// Stops using the session, at the end of the input or after a single command.
 ///
-/// zkCli closes its session only for `quit` and `close`. In all other cases, it only closes the connection, without
-/// printing an event. Ephemeral nodes and locks then remain until the session expires.
+/// zkCli closes its session only on `quit` and `close`. Otherwise it just closes the connection, without printing an
+/// event, so ephemeral nodes and locks remain until the session expires.
 pub(super) fn leave(context: &mut Context, format: Format) {
     match format {
         Format::ZkCli => context.show_events(false),

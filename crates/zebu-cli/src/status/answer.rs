@@ -6,9 +6,9 @@ use std::time::SystemTime;
 
 use zebu_proto::quorum::QuorumConfig;
 
-/// Maximum number of lines to parse in the response to `hash`. Servers keep the digests of 1024 transactions.
+/// Maximum number of lines to parse in a `hash` response. Servers keep the digests for 1024 transactions.
 const DIGESTS_MAX: usize = 1024;
-/// Maximum number of settings to keep from the response to `conf`. Servers report about 20.
+/// Maximum number of settings to keep from a `conf` response. Servers report about 20.
 const SETTINGS_MAX: usize = 100;
 /// Strings from a server are truncated to this many characters when printed.
 const SHOWN_CHARS: usize = 60;
@@ -25,7 +25,7 @@ pub(crate) enum Mode {
 }
 
 impl Mode {
-    /// Returns the name of the mode, as in the response to `srvr`.
+    /// Returns the mode's name as it appears in a `srvr` response.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -48,7 +48,7 @@ impl Mode {
     }
 }
 
-/// The fields of the response to `srvr`.
+/// Fields parsed from a `srvr` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Served {
     /// Server implementation and version, for example `zebu 0.1.0` or `Java 3.9.5`.
@@ -70,7 +70,7 @@ impl Zxid {
         self.0 >> 32
     }
 
-    /// Returns the number of the transaction within its epoch. 0 means that the epoch has no transaction yet.
+    /// Returns the transaction's counter within its epoch. 0 means that the epoch has no transactions yet.
     pub(crate) const fn counter(self) -> u64 {
         self.0 & 0xffff_ffff
     }
@@ -82,16 +82,16 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// The reason why there is no usable response from a server.
+/// Why a server gave no usable response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// The connection failed, or no response arrived in time.
     Silent(String),
-    /// The server responds, but does not currently serve clients.
+    /// The server responds, but is not currently serving clients.
     NotServing,
     /// The command is not in the server's `4lw.commands.whitelist`.
     NotAllowed,
-    /// The response does not come from a ZooKeeper server.
+    /// The response did not come from a ZooKeeper server.
     Nonsense(String),
 }
 
@@ -106,7 +106,7 @@ fn accepted(text: &str) -> Result<&str, Refusal> {
     Ok(text)
 }
 
-/// Returns whether a response says that the server does not serve clients, or does not allow the command.
+/// Returns whether a response says that the server is not serving clients, or does not allow the command.
 pub(crate) fn is_refusal(text: &str) -> bool {
     accepted(text).is_err()
 }
@@ -134,7 +134,7 @@ pub(crate) fn srvr(text: &str) -> Result<Served, Refusal> {
     read().ok_or_else(|| Refusal::Nonsense(clean(text)))
 }
 
-/// Returns the server implementation and its version, from the version line of the response to `srvr`.
+/// Extracts the server implementation and version from the version line of a `srvr` response.
 fn product(version: &str) -> String {
     let number = version.split(',').next().unwrap_or_default();
     match number.split_once("-zebu-") {
@@ -143,7 +143,7 @@ fn product(version: &str) -> String {
     }
 }
 
-/// The fields of the response to `mntr`.
+/// Fields parsed from an `mntr` response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Monitored {
     /// Number of synchronized voting followers. Only leaders report this.
@@ -159,14 +159,14 @@ pub(crate) struct Monitored {
     pub(crate) open_files: Option<u64>,
     /// Maximum number of open files.
     pub(crate) open_files_max: Option<u64>,
-    /// How far the server's clock is ahead of the clock of this machine, in milliseconds. Only zebu reports its time.
+    /// How far the server's clock is ahead of this machine's, in milliseconds. Only zebu reports its time.
     pub(crate) clock_ahead_ms: Option<i64>,
 }
 
 /// Parses the response to `mntr`.
 ///
 /// # Errors
-/// The same as for [`srvr`].
+/// Same as [`srvr`].
 pub(crate) fn mntr(text: &str) -> Result<Monitored, Refusal> {
     let text = accepted(text)?;
     if !text.contains("zk_version") {
@@ -175,10 +175,10 @@ pub(crate) fn mntr(text: &str) -> Result<Monitored, Refusal> {
     let count = |key: &str| {
         let mut lines = text.lines();
         let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('\t'))?;
-        // Java writes some counts as decimal fractions, for example 2.0.
+        // Java servers report some counts with a decimal point, for example 2.0.
         value.trim().trim_end_matches(".0").parse::<u64>().ok()
     };
-    // `zk_synced_followers` also counts followers without a vote, so subtract them.
+    // `zk_synced_followers` includes non-voting followers, so subtract them.
     let without = count("zk_synced_non_voting_followers").unwrap_or(0);
     Ok(Monitored {
         synced_voters: count("zk_synced_followers").map(|all| all.saturating_sub(without)),
@@ -199,21 +199,21 @@ fn ahead_of_this_machine(clock_ms: u64) -> Option<i64> {
     i64::try_from(clock_ms).ok()?.checked_sub(now_ms)
 }
 
-/// The fields of the response to `conf`.
+/// Fields parsed from a `conf` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Configured {
-    /// The server's id, from the line `serverId`.
+    /// The server's id, from the `serverId` line.
     pub(crate) sid: Option<i64>,
     /// The server list. Empty for a standalone server.
     pub(crate) list: QuorumConfig,
-    /// Names and values of the settings: all lines of the response before the server list.
+    /// Setting names and values, from all response lines that precede the server list.
     pub(crate) settings: BTreeMap<String, String>,
 }
 
 /// Parses the response to `conf`.
 ///
 /// # Errors
-/// The same as for [`srvr`].
+/// Same as [`srvr`].
 pub(crate) fn conf(text: &str) -> Result<Configured, Refusal> {
     let text = accepted(text)?;
     let sid = text.lines().find_map(|line| line.strip_prefix("serverId="));
@@ -242,7 +242,7 @@ pub(crate) type Digests = BTreeMap<u64, i64>;
 /// Parses the response to `hash`.
 ///
 /// # Errors
-/// The same as for [`srvr`].
+/// Same as [`srvr`].
 pub(crate) fn hash(text: &str) -> Result<Digests, Refusal> {
     let text = accepted(text)?;
     let read = |line: &str| {

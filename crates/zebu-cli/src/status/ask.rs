@@ -1,4 +1,4 @@
-//! Queries servers. Limits the time and the size of each response.
+//! Queries servers, with time and size limits on each response.
 
 use std::io::{self, Read as _};
 use std::thread;
@@ -10,7 +10,7 @@ use zebu_tls::looks_like_tls;
 use super::answer::{self, Configured, Digests, Monitored, Refusal, Served, clean};
 use crate::shell::client::{Channel, Client, ClientConfig, Protection, Server, left, too_late};
 
-/// Maximum size of a response in bytes. The response to `mntr` is about 30 KiB long.
+/// Maximum response size in bytes. An `mntr` response is about 30 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Maximum size of the server list in [`CONFIG`], in bytes.
 const NODE_BYTES_MAX: usize = 1 << 20;
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Path of the node that contains the server list.
 const CONFIG: &str = "/zookeeper/config";
 
-/// The responses of one server.
+/// One server's responses.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) server: Server,
@@ -31,7 +31,7 @@ pub(crate) struct Seen {
 
 /// How to query servers.
 pub(crate) struct Ask {
-    /// TLS and SASL.
+    /// TLS and SASL settings.
     pub(crate) protection: Protection,
     /// Time limit for each four-letter command.
     pub(crate) within: Duration,
@@ -72,7 +72,7 @@ impl Ask {
         }
     }
 
-    /// Polls each server that has not applied `zxid` yet, until it catches up or the timeout `within` expires.
+    /// Polls each server that has not applied `zxid` yet, until it catches up or the `within` timeout expires.
     pub(crate) fn wait_for_zxid(&self, zxid: answer::Zxid, seen: &mut [Seen]) {
         let deadline = Instant::now() + self.within;
         thread::scope(|scope| {
@@ -89,7 +89,7 @@ impl Ask {
         });
     }
 
-    /// Queries the tree digests of these servers again.
+    /// Queries these servers again for their tree digests.
     pub(crate) fn query_digests_again(&self, seen: &mut [Seen]) {
         thread::scope(|scope| {
             for seen in seen.iter_mut().filter(|seen| seen.digests.is_ok()) {
@@ -126,7 +126,7 @@ impl Ask {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// Sends a four-letter command and returns the bytes of the response.
+    /// Sends a four-letter command and returns the raw response.
     ///
     /// # Errors
     /// If no complete response arrives in time, or the response is longer than [`ANSWER_BYTES_MAX`].

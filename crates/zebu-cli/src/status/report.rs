@@ -11,7 +11,7 @@ use super::ask::Seen;
 use super::verdict::{self, Verdict};
 use crate::size::size;
 
-/// Column headings of the table.
+/// The table's column headings.
 const HEADS: [&str; 12] = [
     "SERVER",
     "ID",
@@ -27,18 +27,18 @@ const HEADS: [&str; 12] = [
     "LAG",
 ];
 
-/// The responses of all servers, and the verdict on them.
+/// All servers' responses, and the resulting verdict.
 #[derive(Debug)]
 pub(crate) struct Report {
     list: QuorumConfig,
     seen: Vec<Seen>,
     verdict: Verdict,
-    /// Zxid of the leader when it was first queried.
+    /// The leader's zxid when it was first queried.
     target: Option<Zxid>,
 }
 
 impl Report {
-    /// Checks the servers' responses. `target` is the zxid that the leader had when it was first queried.
+    /// Checks the servers' responses. `target` is the leader's zxid when it was first queried.
     pub(crate) fn new(list: QuorumConfig, seen: Vec<Seen>, target: Option<Zxid>) -> Self {
         let verdict = verdict::judge(&list, &seen, target);
         Self {
@@ -201,8 +201,8 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server at `zxid` is missing, compared with what the leader had when it was first
-    /// queried. Returns `None` if there is no leader, or if the server has no transaction from the leader's epoch yet.
+    /// Returns how many transactions a server at `zxid` is behind the leader, as of when the leader was first queried.
+    /// Returns `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();

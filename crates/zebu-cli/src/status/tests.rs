@@ -202,7 +202,7 @@ fn servers_that_allow_only_srvr_are_checked_with_what_is_known() {
         one.configured = Err(Refusal::NotAllowed);
         one.digests = Err(Refusal::NotAllowed);
     }
-    // The response to `conf` contains the server ids. Without it, the check matches members by their addresses.
+    // Server ids come from the `conf` response. Without it, the check matches members by address.
     let verdict = check(&seen, &[]);
     assert!(verdict.notes[0].starts_with("zk2:2181 does not report how many followers"));
     assert!(verdict.notes[1].starts_with("zk1:2181 does not answer mntr, conf, hash: for a complete check"));

@@ -97,7 +97,7 @@ pub(crate) fn likely_clients(
     servers
 }
 
-/// Returns the leader. Returns `None` if there is none, or if several servers report that they lead.
+/// Returns the leader, or `None` if there is none or several servers claim to be the leader.
 pub(crate) fn leader(seen: &[Seen]) -> Option<(&Seen, &Served)> {
     let mut leaders = leaders(seen);
     leaders.next().filter(|_| leaders.next().is_none())
@@ -108,12 +108,12 @@ fn leaders(seen: &[Seen]) -> impl Iterator<Item = (&Seen, &Served)> {
     served.filter(|(_, served)| served.mode == Mode::Leader)
 }
 
-/// Checks the servers' responses. `target` is the zxid that the leader had when it was first queried.
+/// Checks the servers' responses. `target` is the leader's zxid when it was first queried.
 pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
     judge_into(Verdict::default(), list, seen, target)
 }
 
-/// Checks the responses of the servers that the user has selected. Other servers in the server list are mentioned in a
+/// Checks the responses from the servers that the user selected. Other servers in the server list are reported as a
 /// note, not as a problem.
 pub(crate) fn judge_selection(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
     let verdict = Verdict {
@@ -228,7 +228,7 @@ impl Verdict {
         });
     }
 
-    /// Checks that all members serve clients. Also reports queried servers that are not members.
+    /// Checks that all members are serving clients. Also reports queried servers that are not members.
     fn members(&mut self, list: &QuorumConfig, seen: &[Seen]) {
         let sids: Vec<Option<Sid>> = (0..seen.len()).map(|index| member_of(list, seen, index)).collect();
         let unasked = || list.members.keys().filter(|sid| !sids.contains(&Some(**sid)));
@@ -309,8 +309,7 @@ impl Verdict {
         let mut known = known.peekable();
         let Some((first, list)) = known.next() else { return };
         for (other, theirs) in known {
-            // Do not compare the versions of the server lists. They are meaningful only if the ensemble uses
-            // reconfiguration.
+            // Do not compare server list versions: they are meaningful only if the ensemble uses reconfiguration.
             if !list.has_same_servers(theirs) {
                 self.problem(format!(
                     "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \
@@ -329,8 +328,8 @@ impl Verdict {
             if served.zxid >= target || is_other {
                 continue;
             }
-            // A follower learns about a new epoch only when the first transaction of the epoch arrives. Until then, an
-            // older zxid is not a problem.
+            // A follower learns about a new epoch only when the epoch's first transaction arrives. Until then, an older
+            // zxid is not a problem.
             if target.counter() == 0 {
                 self.note(format!("epoch {} has no transaction yet", target.epoch()));
                 continue;
@@ -363,7 +362,7 @@ impl Verdict {
         }
     }
 
-    /// Checks that the servers have equal tree digests for the same transaction.
+    /// Checks that the servers' tree digests match for the same transaction.
     fn trees(&mut self, seen: &[Seen]) {
         let base = leader(seen).map(|(one, _)| one).or(seen.first());
         let Some(base) = base else { return };

@@ -1,4 +1,4 @@
-//! Tests `zebu check-config` as users call it.
+//! Tests `zebu check-config` by running it as a user would.
 
 use std::fs;
 use std::process::{Command, Output};
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 const FILE: &str = "# a comment\nclientPort=2181\ndataDir=./data\ntickTime=2000\nssl.keyStore.password=sw0rdfish\n";
 
-/// Checks a file with these bytes.
+/// Runs `zebu check-config` on a file containing these bytes.
 fn check(file: &[u8], options: &[&str]) -> Output {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("zoo.cfg"), file).unwrap();

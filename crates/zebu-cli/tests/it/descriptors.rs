@@ -1,4 +1,4 @@
-//! Tests that the server raises its limit on open files. Every connection needs a file descriptor, and shells start
+//! Tests that the server raises its open file limit. Every connection needs a file descriptor, and shells start
 //! processes with a low soft limit.
 
 use std::fs;

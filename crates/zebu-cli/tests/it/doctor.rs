@@ -1,4 +1,4 @@
-//! Tests `zebu doctor` with a running server, and with the files of a stopped one.
+//! Tests `zebu doctor` against a running server, and against a stopped server's files.
 
 use std::fs;
 use std::path::Path;

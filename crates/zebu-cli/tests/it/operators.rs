@@ -1,5 +1,5 @@
-//! Tests ensembles with the configuration files that Kubernetes operators and container images write for TLS and SASL.
-//! Only folders, hosts and ports are replaced.
+//! Tests ensembles using the TLS and SASL configuration files that Kubernetes operators and container images generate.
+//! Only directories, hosts and ports are changed.
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
@@ -18,11 +18,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Configuration files as written by a Kubernetes operator or for a container image.
 struct Operator {
     config: &'static str,
-    /// Path of the folder with all key stores, as it appears in `config`.
+    /// Path to the directory containing all the key stores, as it appears in `config`.
     folder: &'static str,
     /// Paths of key stores and trust stores in `folder`, with their passwords.
     stores: &'static [(&'static str, &'static str)],
-    /// Content of `java.env` and of the JAAS file.
+    /// Contents of `java.env` and the JAAS file.
     java_env: &'static str,
     jaas: &'static str,
 }
@@ -35,7 +35,7 @@ fn own_address() -> Ipv4Addr {
     Ipv4Addr::new(127, 64 | high, low, NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Address and ports of one server.
+/// One server's address and ports.
 struct Ports {
     host: Ipv4Addr,
     quorum: u16,
@@ -79,7 +79,7 @@ fn write_store(path: &Path, password: &str, host: Ipv4Addr, authority: &Certifie
     fs::write(path, store.writer(password).write().unwrap()).unwrap();
 }
 
-/// Replaces the hosts and ports in a line of a configuration.
+/// Replaces the hosts and ports in a configuration line.
 fn local_line(line: &str, me: usize, ports: &[Ports]) -> String {
     let (key, value) = line.split_once('=').unwrap_or((line, ""));
     let host = ports[me].host;
@@ -198,7 +198,7 @@ impl Ensemble {
         assert!(output.status.success() && output.stdout == b"data\n", "{output:?}");
     }
 
-    /// Repeats a command until it succeeds.
+    /// Retries a command until it succeeds.
     fn until_successful(&self, address: &str, options: &[&str], words: &[&str]) {
         let deadline = Instant::now() + PATIENCE;
         loop {

@@ -1,4 +1,4 @@
-//! Tests the scripts in `bin` that are run by operators and monitoring tools.
+//! Tests the scripts in `bin` that operators and monitoring tools run.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -73,7 +73,7 @@ fn client_runs_without_the_login_of_the_server() {
     let error = text(&output.stderr);
     assert!(error.starts_with("cannot authenticate: /no/such/jaas.conf"), "{error}");
     assert!(error.ends_with("; the commands run without a login\n"), "{error}");
-    // The user has asked for this login.
+    // The user explicitly requested this JAAS file with `--jaas`, so a missing file is an error.
     let output = script("zkCli.sh", &["--jaas", "/no/such/jaas.conf", "ls", "/"], program, "");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 /// Time limit for a server to start or stop. It is far longer than any test needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Returns the command `zebu serve`.
+/// Builds a `zebu serve` command.
 pub(crate) fn serve() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
     command.arg("serve");
@@ -85,7 +85,7 @@ pub(crate) fn signal(process: u32, name: &str) {
     assert!(sent.unwrap().success());
 }
 
-/// Waits until the log has `count` lines that contain `words`. Returns the log.
+/// Waits until `count` lines in the log contain `words`, then returns the log's contents.
 pub(crate) fn log_with(path: &Path, words: &str, count: usize) -> String {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -98,7 +98,7 @@ pub(crate) fn log_with(path: &Path, words: &str, count: usize) -> String {
     }
 }
 
-/// Waits until a process exits. Kills it if this takes too long.
+/// Waits for a process to exit, and kills it if it takes too long.
 pub(crate) fn end_of(process: &mut Child) -> ExitStatus {
     let deadline = Instant::now() + PATIENCE;
     loop {

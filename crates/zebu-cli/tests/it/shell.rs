@@ -1,5 +1,5 @@
-//! Tests `zebu shell` with command lines that were written for zkCli.sh. The expected output and exit codes were
-//! recorded with ZooKeeper 3.8. The zxids of events are those of release 3.9.
+//! Tests `zebu shell` with command lines written for zkCli.sh. The expected output and exit codes were recorded with
+//! ZooKeeper 3.8. Events include zxids, as in release 3.9.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::serving::{Serving, serve};
 
-/// Output of zkCli after it has connected.
+/// What zkCli prints after connecting.
 const CONNECTED: &str = "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:None path:null zxid: -1\n";
 const CLOSED: &str = "\nWATCHER::\n\nWatchedEvent state:Closed type:None path:null zxid: -1\n";
 
@@ -233,7 +233,7 @@ fn word_fails_if_the_connection_is_closed_without_an_answer() {
             socket.read_exact(&mut [0; 4]).unwrap();
         }
     });
-    // The list of digests is empty until the server has recorded the first one.
+    // An empty response to `hash` is valid: the digest list is empty until the server records its first digest.
     for (word, code, error) in [
         (
             "srvr",

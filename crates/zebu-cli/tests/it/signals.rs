@@ -55,7 +55,7 @@ fn server_reads_level_and_format_of_its_log_again_on_sighup() {
         (&"INFO".into(), &"info".into()),
         "{text}"
     );
-    // Invalid settings change nothing.
+    // Reloading an invalid configuration changes nothing.
     fs::write(&config, "log.level=off\ntickTime=x\n").unwrap();
     signal(server.id(), "HUP");
     log_with(&log, "continues as before", 1);

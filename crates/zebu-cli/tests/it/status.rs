@@ -1,4 +1,4 @@
-//! Tests `zebu status` with ensembles of zebu servers.
+//! Tests `zebu status` against zebu ensembles.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// An ensemble of three servers. Dropping this value kills them.
+/// A three-server ensemble. Dropping this value kills the servers.
 struct Ensemble {
     dir: TempDir,
     clients: Vec<SocketAddr>,
@@ -84,7 +84,7 @@ impl Ensemble {
         }
     }
 
-    /// Repeats `zebu status` until `wanted` accepts its JSON output.
+    /// Reruns `zebu status` until `wanted` accepts its JSON output.
     fn until(&self, servers: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -136,7 +136,7 @@ fn status_of_one_server_finds_the_whole_ensemble() {
     let first = ensemble.clients[0].to_string();
     ensemble.until(&first, |document| document["ok"] == true);
     shell(ensemble.clients[1], &["create", "/a", "x"]);
-    // On a busy machine, the leader may change once after the start, so repeat the query.
+    // On a busy machine, the leader may change once after startup, so retry the query.
     let has_epoch = |document: &Value| document["servers"][0]["epoch"].as_u64().is_some_and(|epoch| epoch > 0);
     let document = ensemble.until(&first, |document| document["ok"] == true && has_epoch(document));
     let servers = document["servers"].as_array().unwrap();

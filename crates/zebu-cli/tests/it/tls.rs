@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::serving::{Serving, log_with, serve};
 
-/// A certificate authority, and a folder with the certificates that it has issued.
+/// A certificate authority, and a directory containing the certificates it has issued.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     dir: TempDir,
@@ -41,7 +41,7 @@ impl Authority {
         self.file("ca.pem")
     }
 
-    /// Returns the path of a key store with a new certificate for `name`.
+    /// Issues a new certificate for `name`, and returns the path to the key store that holds it.
     fn issue(&self, name: &str) -> String {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -83,7 +83,7 @@ fn stdout(output: &Output) -> &str {
     str::from_utf8(&output.stdout).unwrap()
 }
 
-/// Checks that a command succeeds and prints a line with `expected`.
+/// Checks that a command succeeds and prints a line containing `expected`.
 fn prints(arguments: &[&str], variables: &[(&str, &str)], expected: &str) {
     let output = zebu(arguments, variables);
     assert!(output.status.success(), "{arguments:?}: {output:?}");
@@ -95,7 +95,7 @@ fn fails(arguments: &[&str], variables: &[(&str, &str)], expected: &str) {
     ends(1, arguments, variables, expected);
 }
 
-/// Checks that a command refuses its arguments with a message that contains `expected`.
+/// Checks that a command rejects its arguments with a message containing `expected`.
 fn refuses(arguments: &[&str], variables: &[(&str, &str)], expected: &str) {
     ends(2, arguments, variables, expected);
 }
@@ -107,7 +107,7 @@ fn ends(code: i32, arguments: &[&str], variables: &[(&str, &str)], expected: &st
     assert!(message.contains(expected), "{arguments:?}: {output:?}");
 }
 
-/// Returns the address of the port for TLS.
+/// Returns the address of the server's TLS port.
 fn secure_address(server: &Serving) -> String {
     let output = zebu(&["word", "conf", &server.address()], &[]);
     let line = stdout(&output)
@@ -183,8 +183,8 @@ fn words_show_the_clients_of_the_port_that_they_are_sent_to() {
         .read_line(&mut created)
         .unwrap();
     assert_eq!(created, "Created /a\n");
-    // The response to `cons` shows a last operation only for clients with a session, so the connections of `zebu word`
-    // itself do not affect this check.
+    // The `cons` response shows a last operation only for clients with a session, so `zebu word`'s own connections do
+    // not affect this check.
     let last_operation = |at: &str, options: &[&str]| {
         let output = zebu(&[&["word", "cons", at], options].concat(), &[]);
         let (_, rest) = stdout(&output).split_once(",lop=")?;
@@ -329,8 +329,8 @@ fn status_script_asks_a_server_that_has_only_a_port_for_tls() {
     );
     let expected =
         format!("Client port found: {port}. Client address: 127.0.0.1. Client SSL: true.\nMode: standalone\n");
-    // With SERVER_JVMFLAGS, `zkServer.sh status` uses the settings of the server, which also enable the check for
-    // revoked certificates.
+    // With SERVER_JVMFLAGS, `zkServer.sh status` uses the server's settings, which also enable certificate revocation
+    // checks.
     let of_server = format!("{flags} -Dzookeeper.ssl.crl=true");
     for (variable, flags) in [("CLIENT_JVMFLAGS", &flags), ("SERVER_JVMFLAGS", &of_server)] {
         let output = status(variable, flags);
@@ -345,7 +345,7 @@ fn status_script_asks_a_server_that_has_only_a_port_for_tls() {
     );
 }
 
-/// The client's certificate contains the URL of the revocation list. The server must download the list from there.
+/// The client's certificate contains the revocation list's URL. The server must download the list from that URL.
 #[test]
 fn server_refuses_a_revoked_client_after_it_has_downloaded_the_list() {
     let authority = Authority::new("authority");

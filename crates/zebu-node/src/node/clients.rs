@@ -13,7 +13,7 @@ use crate::session::{Expired, SessionTracker};
 /// Index of a connection in the list of clients.
 pub(super) type Key = usize;
 
-/// A connection and its waiting requests, in order of arrival.
+/// A connection and its pending requests, in arrival order.
 pub(super) struct Client<C> {
     pub(super) conn: C,
     /// The last transaction prepared or received before the connection was admitted. Only later transactions can result
@@ -35,9 +35,9 @@ impl<C> Client<C> {
 
 /// A server's clients and their sessions. Discarded when the server's role ends.
 pub(super) struct Clients<C> {
-    /// Sessions that all servers know.
+    /// Global sessions, which are known to all servers.
     pub(super) sessions: SessionTracker,
-    /// Sessions that only this server knows.
+    /// Local sessions, which are known only to this server.
     pub(super) local: SessionTracker,
     slots: Vec<Option<Client<C>>>,
     free: Vec<Key>,
@@ -46,8 +46,7 @@ pub(super) struct Clients<C> {
     bound: BTreeMap<SessionId, ConnId>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// For each sync still awaiting confirmation by the leader or its quorum, the connection that sent it, in arrival
-    /// order.
+    /// The connection that sent each sync still awaiting confirmation from the leader or its quorum, in arrival order.
     syncs: VecDeque<ConnId>,
     /// Clients whose next reply must wait for a transaction to be applied, either for a sync or for writes from earlier
     /// connections. Sorted by transaction, so lookups stay fast even when many clients are waiting.
@@ -69,7 +68,7 @@ impl<C: Connection> Clients<C> {
         }
     }
 
-    /// Creates an empty list of clients, and tracks the sessions of `tree`. All sessions start with their full timeout.
+    /// Creates an empty client list that tracks the sessions in `tree`. All sessions start with their full timeout.
     pub(super) fn with_sessions_of(tree: &Tree, tick_ms: u64, now: Millis) -> Self {
         let mut clients = Self::new(tick_ms);
         for (session, timeout_ms) in tree.sessions() {
@@ -79,8 +78,8 @@ impl<C: Connection> Clients<C> {
         clients
     }
 
-    /// Adds a connection and makes it the active connection of its session. `last` is the latest transaction known to
-    /// this server.
+    /// Adds a connection and makes it the session's active connection. `last` is the latest transaction known to this
+    /// server.
     pub(super) fn admit(&mut self, conn: &C, session: SessionId, last: Zxid) -> Key {
         let client = Some(Client {
             conn: conn.clone(),
@@ -102,7 +101,7 @@ impl<C: Connection> Clients<C> {
         key
     }
 
-    /// Removes a connection. Returns its client, and whether the connection was still the active one of its session.
+    /// Removes a connection. Returns its client, and whether it was still the session's active connection.
     pub(super) fn remove(&mut self, conn: ConnId) -> Option<(Client<C>, bool)> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();
@@ -116,7 +115,7 @@ impl<C: Connection> Clients<C> {
             }
         }
         if self.keys.is_empty() {
-            // Free the memory: after 100,000 clients, these lists occupy several megabytes.
+            // Free the memory: after serving 100,000 clients, these lists take up several megabytes.
             (self.slots, self.free) = (Vec::new(), Vec::new());
         }
         let client = client?;
@@ -150,7 +149,7 @@ impl<C: Connection> Clients<C> {
         self.bound.get(&session) == Some(&conn)
     }
 
-    /// Returns the client of a session, if it is connected to this server.
+    /// Returns a session's client, if it is connected to this server.
     pub(super) fn of_session(&self, session: SessionId) -> Option<(Key, &Client<C>)> {
         let key = self.key(*self.bound.get(&session)?)?;
         Some((key, self.get(key)?))
@@ -162,7 +161,7 @@ impl<C: Connection> Clients<C> {
         self.get(self.key(conn)?)
     }
 
-    /// Closes the active connection of a session.
+    /// Closes a session's active connection.
     pub(super) fn close(&mut self, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(client) = self.unbind(session) {
             outputs.close(&client.conn, Close::Now);

@@ -1,5 +1,5 @@
-//! Transactions in flight: they have been prepared or received, but not applied yet. This module logs them, applies
-//! them once they are committed, and sends the replies. Transactions in flight are kept when the server's role ends.
+//! Transactions in flight: those that have been prepared or received but not yet applied. This module logs them,
+//! applies them once they are committed, and sends the replies. They are kept when the server's role ends.
 
 use alloc::collections::VecDeque;
 use core::cell::{RefCell, RefMut};
@@ -32,7 +32,7 @@ pub(super) struct InFlight {
 
 /// The transactions that this server has prepared or received, but not applied yet.
 pub(super) struct History {
-    /// The last transaction that was prepared here or received from a leader.
+    /// The last transaction prepared by this server or received from a leader.
     pub(super) last_prepared: Zxid,
     pub(super) committed: Zxid,
     /// The last transaction that was applied.
@@ -609,7 +609,7 @@ impl<C: Connection, O: Outputs<C>> Changes for WatchNotifier<'_, C, O> {
     }
 }
 
-/// The table of watches, borrowed by the node.
+/// The watch table, borrowed by the node.
 struct LockedWatches<'a, C>(RefCell<&'a mut WatchTable<C>>);
 
 impl<C> WatchAccess<C> for LockedWatches<'_, C> {

@@ -15,7 +15,7 @@ use crate::read::Replica;
 use crate::session::SessionHandle;
 
 impl<C: Connection> Node<C> {
-    /// Handles a client's request to create a session or to resume one.
+    /// Handles a client's request to create or resume a session.
     pub fn connect(
         &mut self,
         replica: &Replica,
@@ -71,8 +71,8 @@ impl<C: Connection> Node<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// Admits the client of a new global session. The client gets its response once the session's transaction is
-    /// applied.
+    /// Admits a client with a new global session. The client gets its response once the transaction that creates the
+    /// session is applied.
     fn begin_session(&mut self, conn: &C, request: &PendingConnect, now: Now) -> (SessionId, Requester) {
         let session = self.take_session_id();
         let key = self.admit(conn, session);
@@ -162,7 +162,7 @@ pub(super) fn response(handle: &SessionHandle, read_only: Option<bool>) -> Conne
     }
 }
 
-/// Informs a client that its session does not exist. If the client's request contains the read-only byte, the response
+/// Tells a client that its session does not exist. If the client's request contains the read-only byte, the response
 /// says whether this server is read-only.
 pub(super) fn refuse<C: Connection>(
     conn: &C,

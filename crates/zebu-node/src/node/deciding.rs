@@ -22,24 +22,25 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Cost of expiring a session, as a multiple of the cost of examining one. Each ephemeral node of the session adds 1.
+/// Cost of expiring a session, as a multiple of the cost of examining one. Each ephemeral node that the session owns
+/// adds 1.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
 /// call follows immediately.
 const REMOVALS_MAX: usize = 64;
 
-/// State that only leaders and standalone servers have.
+/// State specific to leaders and standalone servers.
 pub(super) struct Deciding {
     pub(super) pending: Pending,
     pub(super) sweep: Sweep,
-    /// `None` on a standalone server.
+    /// Leader state; `None` on a standalone server.
     pub(super) leading: Option<Leading>,
     /// Whether the tree is being restored from a snapshot. Clients cannot write in the meantime.
     pub(super) is_restoring: bool,
 }
 
-/// State that only the leader of an ensemble has.
+/// State specific to an ensemble's leader.
 pub(super) struct Leading {
     /// The server to which each session's client was last connected.
     pub(super) owners: BTreeMap<SessionId, Owner>,
@@ -48,7 +49,7 @@ pub(super) struct Leading {
     pub(super) membership: Membership,
     /// The configuration produced by the last reconfiguration. Cleared when the driver reads it.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
-    /// The reason why the last reconfiguration was refused. Cleared when the driver reads it.
+    /// Why the last reconfiguration was refused. Cleared when the driver reads it.
     pub(super) refusal: Option<ReconfigRefusal>,
     /// Number of syncs requested by this server's own clients. Reset when the driver reads it.
     pub(super) new_syncs: usize,
@@ -79,7 +80,7 @@ impl Deciding {
 
     // Sessions.
 
-    /// Records that the client of a session is connected to this server.
+    /// Records that a session's client is connected to this server.
     pub(super) fn owned_here(&mut self, session: SessionId) {
         // All sessions on a standalone server belong to that server, so only a leader needs to record the owner.
         if let Some(leading) = &mut self.leading {
@@ -135,7 +136,7 @@ impl Deciding {
         common.resume(conn, &handle, request.read_only.map(|_| false), None, outputs);
     }
 
-    /// Closes a session, at the request of its client or because it expired.
+    /// Closes a session, either at its client's request or because it expired.
     pub(super) fn close_session<C: Connection>(
         &mut self,
         common: &mut Common<C>,

@@ -22,7 +22,8 @@ pub(super) const fn digests_from(is_fuzzy: bool) -> Zxid {
 }
 
 impl Digests {
-    /// Returns whether the tree's digest after this transaction must match the digest in the transaction.
+    /// Returns whether the tree's digest after applying transaction `zxid` must match the digest carried by that
+    /// transaction.
     pub(super) fn counts(&self, zxid: Zxid) -> bool {
         zxid >= self.from
     }

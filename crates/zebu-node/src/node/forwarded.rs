@@ -13,7 +13,7 @@ use zebu_proto::jute::DecodeError;
 use zebu_proto::{CreateMode, ErrorCode, OpCode};
 use zebu_tree::{is_too_deep, quota};
 
-/// Returns the body of a client's write in a form that any leader can safely execute or refuse. Returns `body`
+/// Returns the body of a client's write request in a form that any leader can safely execute or refuse. Returns `body`
 /// unchanged if the request is already safe.
 ///
 /// # Errors
@@ -46,7 +46,7 @@ pub(super) fn safe_for_any_leader<'a>(
     }
 }
 
-/// Returns the body of a request other than a multi. Replaces the request's data if Java servers could not read it.
+/// Returns the body of a non-multi request, replacing its data if Java servers would be unable to read it.
 fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     let Some(text) = readable_data(&op) else {
         return Cow::Borrowed(body);
@@ -56,8 +56,8 @@ fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Replaces each element of a multi that would make a Java leader fail with one that any leader safely refuses for the
-/// same reason. Returns `None` if nothing needs replacing.
+/// Replaces each multi element that would make a Java leader fail with a substitute that any leader safely refuses for
+/// the same reason. Returns `None` if nothing needs replacing.
 fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     let texts: Vec<Option<String>> = multi.ops.iter().map(readable_data).collect();
     let mut is_fatal = false;
@@ -111,7 +111,7 @@ fn is_sequential(create: &CreateRequest<'_>) -> bool {
     CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_sequential)
 }
 
-/// Returns replacement data if Java servers could not read the request's own data.
+/// Returns replacement data if Java servers would be unable to read the request's own data.
 fn readable_data(op: &MultiOp<'_>) -> Option<String> {
     match op {
         MultiOp::Create(create) if is_sequential(create) || is_fatal(create) => None,
@@ -130,7 +130,7 @@ fn with_data<'a>(op: MultiOp<'a>, text: &'a str) -> MultiOp<'a> {
     }
 }
 
-/// Returns whether a createTTL request asks for a node without a time to live. Such a request makes a Java leader fail.
+/// Returns whether a createTTL request asks for a node without a TTL. Such a request makes a Java leader fail.
 fn is_ttl_without_ttl(create: &CreateRequest<'_>) -> bool {
     create.op == OpCode::CreateTtl && CreateMode::from_flags(create.flags).is_some_and(|mode| !mode.is_ttl())
 }

@@ -65,7 +65,7 @@ impl<C: Connection> Revalidations<C> {
     }
 }
 
-/// State that only a learner has.
+/// State specific to learners.
 pub(super) struct Learning<C> {
     /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
@@ -127,7 +127,7 @@ impl<C: Connection> Learning<C> {
         }
     }
 
-    /// Sends a request of a client to the leader.
+    /// Forwards a client's request to the leader.
     pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: Bytes) {
         self.forwards.push(LearnerMessage::Request {
             session: request.session,
@@ -138,7 +138,7 @@ impl<C: Connection> Learning<C> {
         });
     }
 
-    /// Asks the leader whether the session of a returning client exists. The client waits for the answer.
+    /// Asks the leader whether a reconnecting client's session exists. The client waits for the answer.
     pub(super) fn revalidate(
         &mut self,
         clients: &mut Clients<C>,
@@ -194,7 +194,7 @@ impl<C: Connection> Learning<C> {
         self.left_behind.contains_key(&session)
     }
 
-    /// Asks the leader to confirm that all earlier requests of a session have been committed.
+    /// Asks the leader to confirm that all of a session's earlier requests have been committed.
     pub(super) fn sync(&mut self, session: SessionId) {
         let mut path = Vec::new();
         path.string("/");
@@ -324,7 +324,7 @@ impl<C: Connection> Node<C> {
             .resume(&waiting.conn, &handle, read_only, Some(learning), outputs);
     }
 
-    /// Handles an observer's request to revalidate the session of one of its clients.
+    /// Handles an observer's request to revalidate a client's session.
     ///
     /// If the client is still connected to this server, closes that connection immediately. Otherwise a late request on
     /// it could reach the leader after the observer's request, and the observer could mistake the resulting transaction
@@ -388,12 +388,12 @@ impl<C: Connection> Node<C> {
     }
 }
 
-/// The reason why a transaction from the leader cannot be appended to the history.
+/// Why a transaction from the leader cannot be appended to the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
     /// The transaction cannot be decoded.
     Unreadable(DecodeError),
-    /// The zxid in the transaction differs from the zxid of the packet that contains it.
+    /// The transaction's zxid differs from the zxid in the enclosing packet.
     Other(Zxid),
 }
 

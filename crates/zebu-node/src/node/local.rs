@@ -151,7 +151,7 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Expires local sessions, in every role.
+    /// Expires local sessions, regardless of the server's role.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
     pub(crate) fn expire_local(&mut self, now: Now, outputs: &mut impl Outputs<C>) -> Vec<Expired> {

@@ -63,16 +63,16 @@ pub struct NodeConfig {
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`: a server may have several addresses. All servers must have the same setting.
     pub several_addresses: bool,
-    /// Settings for the removal of containers.
+    /// Settings for removing containers.
     pub containers: ContainerConfig,
 }
 
 /// The current time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Time on the monotonic clock.
+    /// Monotonic time.
     pub mono: Millis,
-    /// Time on the wall clock.
+    /// Wall-clock time.
     pub wall: WallMillis,
 }
 
@@ -87,11 +87,11 @@ pub struct PendingConnect {
     pub session: SessionId,
     /// Password of the session to resume.
     pub password: Vec<u8>,
-    /// The read-only byte of the request, if present. The response contains this byte only if the request does.
+    /// The request's read-only byte, if present. The response contains this byte only if the request does.
     pub read_only: Option<bool>,
 }
 
-/// The role of a server towards its clients.
+/// A server's role, as seen by its clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeRole {
     /// The server is standalone and processes writes itself.
@@ -102,7 +102,7 @@ pub enum NodeRole {
     Learning,
     /// The server has no leader and serves only read-only clients.
     ReadOnly,
-    /// The server is looking for a leader and does not serve clients.
+    /// The server is looking for a leader and is not serving clients.
     Looking,
 }
 
@@ -121,27 +121,27 @@ enum Owner {
     Learner(LearnerKey),
 }
 
-/// The part of a server that handles sessions and turns writes into transactions. See the crate's documentation.
+/// The part of a server that handles sessions and turns writes into transactions. See the crate documentation.
 pub struct Node<C> {
     common: Common<C>,
     duty: Duty<C>,
 }
 
-/// State that a server has in every role.
+/// State common to all server roles.
 struct Common<C> {
     config: NodeConfig,
     settings: Settings,
     next_session: SessionId,
     history: History,
     clients: Clients<C>,
-    /// Whether to refuse writes while this server leads or is standalone.
+    /// Whether to refuse writes while this server is the leader or is standalone.
     refuses_writes: bool,
 }
 
 /// State that is specific to a server's current role.
 #[allow(clippy::large_enum_variant, reason = "a server has one of these")]
 enum Duty<C> {
-    /// The server is looking for a leader and does not serve clients.
+    /// The server is looking for a leader and is not serving clients.
     Looking,
     /// The server has no leader and serves only read-only clients.
     ReadOnly,
@@ -172,7 +172,7 @@ impl<C> Duty<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// Adds a connection and makes it the active connection of its session.
+    /// Adds a connection and makes it the session's active connection.
     fn admit(&mut self, conn: &C, session: SessionId) -> Key {
         self.clients.admit(conn, session, self.history.last_prepared)
     }
@@ -226,7 +226,7 @@ impl<C: Connection> Node<C> {
         node
     }
 
-    /// Creates the node of a server in an ensemble. The server does not serve clients until it has a role.
+    /// Creates the node for an ensemble member. The server does not serve clients until it has a role.
     #[must_use]
     pub fn in_ensemble(config: NodeConfig, replica: &Replica, now: Now) -> Self {
         let settings = replica.tree().settings().clone();
@@ -260,7 +260,7 @@ impl<C: Connection> Node<C> {
     /// Enters the leader role. Call this once the epoch is established and the server's whole history is applied.
     ///
     /// # Panics
-    /// If a transaction is not applied.
+    /// If any transaction has not been applied yet.
     pub fn begin_leading(&mut self, replica: &Replica, epoch: Epoch, membership: Membership, now: Now) {
         let common = &mut self.common;
         assert!(
@@ -278,7 +278,7 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the learner role, once the leader of `epoch` is established. Some committed transactions may not be
+    /// Enters the learner role once the leader of `epoch` is established. Some committed transactions may not have been
     /// applied yet.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
@@ -293,7 +293,7 @@ impl<C: Connection> Node<C> {
     /// Starts serving read-only clients, after the server has been without a leader for some time.
     ///
     /// # Panics
-    /// If the server has another role.
+    /// If the server already has a role.
     pub fn begin_reading(&mut self, replica: &Replica, now: Now) {
         assert!(
             matches!(self.duty, Duty::Looking),
@@ -338,7 +338,7 @@ impl<C: Connection> Node<C> {
     /// It becomes consistent only once the transactions that the leader sends with it have been applied.
     ///
     /// # Panics
-    /// If this server serves clients.
+    /// If this server is serving clients.
     pub fn replaced(&mut self, replica: &Replica, is_fuzzy: bool) {
         assert!(
             matches!(self.duty, Duty::Looking),
@@ -354,7 +354,7 @@ impl<C: Connection> Node<C> {
         &self.common.clients.sessions
     }
 
-    /// Returns the number of transactions in flight: prepared or received, and not applied yet.
+    /// Returns the number of transactions in flight: prepared or received, but not yet applied.
     #[must_use]
     pub fn outstanding(&self) -> usize {
         self.common.history.in_flight.len()
@@ -378,7 +378,7 @@ impl<C: Connection> Node<C> {
         self.common.history.applied_count
     }
 
-    /// Returns the last transaction that was prepared here or received from a leader.
+    /// Returns the last transaction prepared by this server or received from a leader.
     #[must_use]
     pub const fn last_prepared(&self) -> Zxid {
         self.common.history.last_prepared
@@ -397,13 +397,13 @@ impl<C: Connection> Node<C> {
         core::mem::replace(&mut self.common.history.log, empty)
     }
 
-    /// Sets whether to refuse writes while this server leads or is standalone, for example because its disk is nearly
-    /// full. Sessions can still begin and end. A learner always forwards writes to its leader.
+    /// Sets whether to refuse writes while this server is the leader or is standalone, for example because its disk is
+    /// nearly full. Sessions can still be created and closed. A learner always forwards writes to its leader.
     pub const fn refuse_writes(&mut self, refuses_writes: bool) {
         self.common.refuses_writes = refuses_writes;
     }
 
-    /// Gives access to the transactions to be logged, so that the caller can mark them as proposed.
+    /// Returns the batch of transactions to be logged, so that the caller can mark them as proposed.
     pub const fn log_mut(&mut self) -> &mut LogBatch {
         &mut self.common.history.log
     }
@@ -418,7 +418,7 @@ impl<C: Connection> Node<C> {
     /// server is standalone, in its own log. These transactions may now be applied.
     ///
     /// # Panics
-    /// If this server does not have the transaction.
+    /// If this server does not have transaction `zxid`.
     pub fn committed(&mut self, zxid: Zxid) {
         let history = &mut self.common.history;
         assert!(
@@ -435,14 +435,14 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that the server kept serving clients for `ms` milliseconds since the last call to [`Node::expire`],
-    /// while the node itself was blocked. Otherwise the node would mistake a long wait for a pause of the whole
-    /// process, and extend all sessions.
+    /// Records that, since the last call to [`Node::expire`], the server kept serving clients for `ms` milliseconds
+    /// while the node itself was blocked. Otherwise the node would mistake a long wait for a process-wide pause, and
+    /// extend all sessions.
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }
 
-    /// Expires sessions and removes containers. Returns when to call this function next.
+    /// Expires sessions and removes containers. Returns the time at which this function must next be called.
     pub fn expire<H: Host<Conn = C>>(&mut self, host: &mut H) -> Millis {
         let now = host.now();
         let (expired, expired_local) =

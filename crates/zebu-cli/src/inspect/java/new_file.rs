@@ -57,7 +57,7 @@ impl Write for NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
-        // Ignore errors: after `finish`, there is no file with the temporary name.
+        // Ignore errors: after `finish`, the temporary file no longer exists.
         let _ = fs::remove_file(&self.temporary);
     }
 }

@@ -43,7 +43,7 @@ pub(super) fn run(words: &[OsString], out: &mut dyn Write) -> Result<u8, Inspect
     Ok(INVALID_INVOCATION)
 }
 
-/// Returns the reason why a file cannot be read, with the same wording as Java ZooKeeper.
+/// Returns why a file cannot be read, using Java ZooKeeper's wording.
 fn problem(path: &Path) -> Option<String> {
     let absolute = std::path::absolute(path);
     let name = absolute.as_deref().unwrap_or(path).display();

@@ -1,4 +1,4 @@
-//! Connections to servers, in plain text or with TLS.
+//! Plaintext and TLS connections to servers.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -17,7 +17,7 @@ const WIRE_BYTES: usize = 32 << 10;
 /// [`Channel::sender`].
 pub(crate) struct Channel {
     sender: Sender,
-    /// Buffer for encrypted bytes. Empty for plain text.
+    /// Buffer for encrypted bytes. Empty on a plaintext connection.
     wire: Vec<u8>,
     /// Decrypted bytes. Those before `start` have been read.
     plain: Vec<u8>,
@@ -27,8 +27,8 @@ pub(crate) struct Channel {
 /// Writes to a connection. Only one thread may write at a time.
 pub(crate) struct Sender {
     socket: TcpStream,
-    /// TLS state; `None` for plain text. The lock is never held during socket I/O. Otherwise, a blocked write would
-    /// stall the reading thread, and the server may not accept more data until its replies are read.
+    /// TLS state; `None` on a plaintext connection. The lock is never held during socket I/O. Otherwise, a blocked
+    /// write would stall the reading thread, and the server may not accept more data until its replies are read.
     records: Option<Arc<Mutex<Records>>>,
 }
 
@@ -131,7 +131,7 @@ impl Channel {
 }
 
 impl Read for Channel {
-    /// Reads once from the socket. Returns [`ErrorKind::Interrupted`] if only a part of a TLS record has arrived.
+    /// Reads once from the socket. Returns [`ErrorKind::Interrupted`] if only part of a TLS record has arrived.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(records) = self.sender.records.clone() else {
             return self.sender.socket.read(buffer);

@@ -4,7 +4,7 @@ use zebu_proto::client::{AddWatchMode, Request, RequestHeader};
 use zebu_proto::jute::{Write, begin_frame, end_frame};
 use zebu_proto::{OpCode, RequestedAcl, Xid};
 
-/// Returns the operation code of a request.
+/// Returns a request's opcode.
 pub(crate) const fn op_of(request: &Request<'_>) -> OpCode {
     match request {
         Request::Create(create) => create.op,
@@ -38,7 +38,7 @@ pub(crate) const fn op_of(request: &Request<'_>) -> OpCode {
     }
 }
 
-/// Appends the frame of a request, which consists of its length, a header and a record.
+/// Appends a request frame: length, header and record.
 pub(crate) fn encode_frame(xid: Xid, request: &Request<'_>, out: &mut Vec<u8>) {
     let start = begin_frame(out);
     RequestHeader {
@@ -50,7 +50,7 @@ pub(crate) fn encode_frame(xid: Xid, request: &Request<'_>, out: &mut Vec<u8>) {
     end_frame(out, start);
 }
 
-/// Appends the record of a request.
+/// Appends a request's record to `out`.
 ///
 /// Source: `zookeeper.jute`, package `org.apache.zookeeper.proto`.
 fn encode_record(request: &Request<'_>, out: &mut Vec<u8>) {

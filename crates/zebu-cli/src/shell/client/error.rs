@@ -1,4 +1,4 @@
-//! Errors in the communication with a server.
+//! Errors that occur while communicating with a server.
 
 use std::io;
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use thiserror::Error;
 use zebu_proto::jute::DecodeError;
 use zebu_proto::{ErrorCode, Xid};
 
-/// The reason why a request failed.
+/// Why a request failed.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum ClientError {
     /// The server refused the request and changed nothing. The meaning of the code depends on the request.
     #[error("the server answered {0}")]
     Refused(ErrorCode),
-    /// The server replied with an error code that this client does not know. It may run a newer version, or may not be
-    /// a ZooKeeper server.
+    /// The server replied with an error code unknown to this client. The server may be running a newer version, or may
+    /// not be a ZooKeeper server.
     #[error("the server answered with the unknown error code {0}")]
     UnknownCode(i32),
     /// The reply does not have the expected format, so the server is faulty.
@@ -47,7 +47,7 @@ pub(crate) enum ClientError {
     /// The request is larger than the maximum frame size. Nothing was sent.
     #[error("the request has {bytes} bytes, the limit is {limit}")]
     RequestTooLarge {
-        /// Size of the request's frame in bytes.
+        /// Request frame size in bytes.
         bytes: usize,
         /// Maximum frame size in both directions, in bytes.
         limit: usize,
@@ -73,11 +73,11 @@ impl ClientError {
     }
 }
 
-/// The reason why there is no connection.
+/// Why there is no connection.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum Loss {
-    /// No address of the server accepted a connection, or the socket failed.
+    /// None of the server's addresses accepted a connection, or the socket failed.
     #[error("{server}: {source}")]
     Io {
         /// The server, as given by the user.
@@ -102,12 +102,12 @@ pub(crate) enum Loss {
     /// A frame starts with a length that is negative or above the limit.
     #[error("the server announced a frame of {length} bytes, the limit is {limit}")]
     FrameLength {
-        /// Length in the frame, in bytes.
+        /// The value of the frame's length field, in bytes.
         length: i32,
-        /// Maximum frame size of this client, in bytes.
+        /// This client's maximum frame size, in bytes.
         limit: usize,
     },
-    /// The server sent bytes that are not a valid frame. It may use another protocol or be faulty.
+    /// The server sent bytes that are not a valid frame. It may be speaking another protocol, or may be faulty.
     #[error("the server sent something that is not ZooKeeper's protocol: {0}")]
     Garbage(#[from] DecodeError),
     /// The server replied to a request that was not sent, or replied out of order.
@@ -115,7 +115,7 @@ pub(crate) enum Loss {
     UnexpectedReply {
         /// The xid in the reply.
         got: Xid,
-        /// The xid of the oldest request without a reply, or `none`.
+        /// The xid of the oldest unanswered request, or `none`.
         expected: String,
     },
     /// The server refused to open a new session.
@@ -128,7 +128,7 @@ pub(crate) enum Loss {
 
 impl Loss {
     pub(crate) fn io(server: impl Into<String>, source: io::Error) -> Self {
-        // Sockets never return this kind of error.
+        // Sockets never return `InvalidData`, so it must be a TLS error.
         if source.kind() == io::ErrorKind::InvalidData {
             return Self::Tls {
                 server: server.into(),

@@ -36,7 +36,7 @@ use session::{Reply, Session};
 /// Minimum request timeout; the session timeout is used instead if it is longer. A timed-out request does not close the
 /// connection. The server handles pings and requests in order, so ping replies already show whether it is slow or dead.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for the reply to closeSession. Without a reply, the session expires after its timeout.
+/// Time limit for the closeSession reply. If none arrives, the session expires after its timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A session with a ZooKeeper server. All calls block until the reply arrives.
@@ -77,7 +77,7 @@ impl Client {
         self.session.wait_connected()
     }
 
-    /// Returns the state of the session.
+    /// Returns the session state.
     pub(crate) fn state(&self) -> SessionState {
         self.session.phase()
     }
@@ -183,7 +183,7 @@ impl Client {
         self.write(&Request::Delete { path, version }).map(|_| ())
     }
 
-    /// Deletes all these nodes in the given order, or none of them.
+    /// Deletes the nodes atomically, in the given order.
     ///
     /// # Errors
     /// Returns the index of the node that could not be deleted, or `None` if the request as a whole failed.
@@ -295,7 +295,7 @@ impl Client {
         self.read(&Request::Sync { path }).map(|_| ())
     }
 
-    /// Returns the identities that the server has accepted for this connection, each as scheme and user.
+    /// Returns the identities that the server has accepted for this connection, as (scheme, user) pairs.
     ///
     /// # Errors
     /// If the server refuses, or there is no connection.
@@ -377,7 +377,8 @@ impl Drop for Client {
         if let Some(thread) = self.thread.take()
             && thread.is_finished()
         {
-            // Do not wait for a thread that is still resolving a name or connecting. The thread stops soon afterwards.
+            // Join the thread only if it has finished. One that is still resolving a name or connecting will stop by
+            // itself shortly.
             let _ = thread.join();
         }
     }

@@ -11,20 +11,20 @@ const SERVICE: &str = "zookeeper";
 /// TLS and SASL settings for the connections to all servers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Protection {
-    /// Keys and trusted certificates; `None` for plain text.
+    /// Keys and trusted certificates; `None` for plaintext connections.
     pub(crate) tls: Option<Arc<TlsContext>>,
     /// Credentials for SASL.
     pub(crate) login: Option<Login>,
 }
 
-/// Credentials for SASL, and the Kerberos principals of the servers.
+/// SASL credentials and the servers' Kerberos principals.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) user: ClientLogin,
     pub(crate) servers: ServerPrincipals,
 }
 
-/// Kerberos principals of the servers.
+/// The servers' Kerberos principals.
 ///
 /// Source: `SaslServerPrincipal.getServerPrincipal`.
 #[derive(Clone, Debug, Default)]
@@ -33,7 +33,7 @@ pub(crate) struct ServerPrincipals {
     pub(crate) common: Option<String>,
     /// Service name; [`SERVICE`] by default.
     pub(crate) service: Option<String>,
-    /// Kerberos realm of the servers. Defaults to the realm that `krb5.conf` assigns to the server's host or, failing
+    /// The servers' Kerberos realm. Defaults to the realm that `krb5.conf` assigns to the server's host or, failing
     /// that, the user's realm.
     pub(crate) realm: Option<String>,
 }

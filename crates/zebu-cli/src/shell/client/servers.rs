@@ -60,7 +60,7 @@ impl fmt::Display for Server {
     }
 }
 
-/// A parsed connect string: the servers, and the node to which all paths are relative.
+/// A parsed connect string: the servers, and the chroot that all paths are relative to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Servers {
     /// The servers. There is at least one.
@@ -69,20 +69,20 @@ pub(crate) struct Servers {
     pub(crate) chroot: String,
 }
 
-/// The reason why a connect string is invalid.
+/// Why a connect string is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub(crate) enum ServersError {
     /// The string contains no server.
     #[error("{0:?} names no server; write HOST:PORT,HOST:PORT/CHROOT")]
     Empty(String),
-    /// The port of a server is not a number from 1 to 65535.
+    /// A server's port is not a number from 1 to 65535.
     #[error("{0:?} is not a port; write HOST:PORT")]
     Port(String),
-    /// The host of a server is invalid. IPv6 addresses need brackets, which separate them from the port.
+    /// A server's host is invalid. IPv6 addresses need brackets to separate them from the port.
     #[error("{0:?} is not a host; write an IPv6 address in brackets, as in [::1]:2181")]
     Host(String),
-    /// The chroot, which starts with the first slash of the connect string, is not a valid path.
+    /// The chroot, which starts at the connect string's first slash, is not a valid path.
     #[error("{0:?} is not a valid path for a chroot")]
     Chroot(String),
 }

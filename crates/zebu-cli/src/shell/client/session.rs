@@ -30,9 +30,9 @@ use super::protection::Protection;
 use super::servers::Server;
 use super::watches::{Removed, WatchKind, Watches};
 
-/// Xid of authentication packets. All ZooKeeper clients use this value.
+/// Xid for authentication packets. All ZooKeeper clients use this value.
 const XID_AUTH: Xid = Xid(-4);
-/// Xid of setWatches requests. All ZooKeeper clients use this value.
+/// Xid for setWatches requests. All ZooKeeper clients use this value.
 const XID_SET_WATCHES: Xid = Xid(-8);
 /// Minimum and maximum delay between connection attempts. The delay doubles with each failure.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -48,10 +48,10 @@ const PING_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// be interrupted.
 const JOIN_WAIT: Duration = Duration::from_millis(500);
 
-/// Settings of a client.
+/// Client settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ClientConfig {
-    /// The servers to connect to. The client tries them one after the other, starting with a random one.
+    /// The servers to connect to. The client tries them in turn, starting with a random one.
     pub(crate) servers: Vec<Server>,
     /// Requested session timeout.
     pub(crate) timeout: Duration,
@@ -59,7 +59,7 @@ pub(crate) struct ClientConfig {
     pub(crate) read_only: bool,
     /// Maximum frame size in both directions, in bytes.
     pub(crate) frame_bytes_max: usize,
-    /// TLS and SASL.
+    /// TLS and SASL settings.
     pub(crate) protection: Protection,
 }
 
@@ -94,7 +94,7 @@ pub(crate) enum SessionState {
     Ended(End),
 }
 
-/// The reason why a session has ended.
+/// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     /// The client closed the session.
@@ -123,7 +123,7 @@ pub(crate) struct Reply {
     pub(crate) body: Vec<u8>,
 }
 
-/// A handle for waiting for the reply to a request.
+/// A handle used to wait for a request's reply.
 pub(crate) struct Ticket {
     reply: Receiver<Result<Reply, ClientError>>,
 }
@@ -167,7 +167,7 @@ struct State {
     pending_auth: VecDeque<Option<Answer>>,
     auths: Vec<(String, Vec<u8>)>,
     watches: Watches,
-    /// Number of times that the client has tried all servers without success.
+    /// Number of times the client has tried every server without success.
     failed_rounds: u64,
     last_loss: Loss,
     /// Why authentication failed, if the cause was something other than the server refusing the credentials.
@@ -271,8 +271,8 @@ impl Session {
     /// Waits for a connection if necessary, and sends a request.
     ///
     /// # Errors
-    /// The same errors as [`Session::wait_connected`], or if the request is too large. In either case, nothing was
-    /// sent.
+    /// The same errors as [`Session::wait_connected`], plus an error if the request is too large. In either case,
+    /// nothing was sent.
     pub(super) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
         loop {
             self.wait_connected()?;
@@ -311,8 +311,8 @@ impl Session {
         if let Some(stream) = writer.as_mut()
             && stream.send(&frame).is_err()
         {
-            // A partly written frame makes the connection useless, so close it. The session's thread notices this, and
-            // all requests in flight fail.
+            // A partially written frame makes the connection unusable, so close it. The session's thread notices this,
+            // and all requests in flight fail.
             stream.close();
         }
         Ok(Ticket { reply })
@@ -422,7 +422,7 @@ impl Session {
 
     fn connect_to(&self, server: &Server) -> Result<Connection, AttemptError> {
         let io = |error| Loss::io(server.to_string(), error);
-        // Like Java's client, spend no more than the session timeout on trying all servers.
+        // Like the Java client, spend no more than the session timeout trying all the servers.
         let share = self.config.timeout / u32::try_from(self.config.servers.len()).unwrap_or(u32::MAX);
         let share = share.max(Duration::from_millis(1));
         let tls = self.config.protection.tls.as_deref();
@@ -720,7 +720,7 @@ impl Connection {
 }
 
 impl State {
-    /// Returns the next xid. Xids are positive, and start again at 1 after the maximum.
+    /// Returns the next xid. Xids are positive and wrap around to 1.
     fn next_xid(&mut self) -> Xid {
         self.last_xid = Xid(self.last_xid.0.checked_add(1).unwrap_or(1));
         self.last_xid
@@ -752,7 +752,7 @@ fn watch_of(request: &Request<'_>) -> Option<(WatchKind, String)> {
     }
 }
 
-/// Returns the length of the data in a request. No other field can be arbitrarily long.
+/// Returns the length of a request's data field. No other field can be arbitrarily long.
 fn data_bytes(request: &Request<'_>) -> usize {
     match request {
         Request::Create(create) => create.data.map_or(0, <[u8]>::len),
@@ -776,8 +776,8 @@ const fn is_pause(kind: ErrorKind) -> bool {
     )
 }
 
-/// Returns a random number below `end`. It is derived from the random seed of the standard library's hash maps, which
-/// is sufficient here.
+/// Returns a random number below `end`. The randomness comes from the standard library's hash map seed, which is good
+/// enough for this purpose.
 fn random_below(end: usize) -> usize {
     let random = RandomState::new().hash_one(0);
     usize::try_from(random % u64::try_from(end.max(1)).unwrap_or(1)).unwrap_or(0)

@@ -1,4 +1,4 @@
-//! Tests the client with faulty servers. Each server is a thread that follows a script.
+//! Tests the client against faulty servers. Each server is a thread that follows a script.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -66,7 +66,7 @@ impl Peer {
         frame
     }
 
-    /// Reads the next request that is not a ping. Returns its xid, operation and record.
+    /// Reads the next request, skipping pings. Returns its xid, opcode and record.
     fn read_request(&mut self) -> (Xid, OpCode, Vec<u8>) {
         loop {
             let frame = self.read_frame();

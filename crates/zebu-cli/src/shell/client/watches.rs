@@ -1,8 +1,7 @@
-//! Remembers the watches of a session, so that the client can register them again after a reconnect.
+//! Tracks a session's watches, so that the client can re-register them after reconnecting.
 //!
-//! A server drops the watches of a connection when the connection closes. The client registers them on the next
-//! connection, together with the last zxid that it has seen. The server can then report the changes that the client
-//! missed.
+//! A server drops a connection's watches when the connection closes. The client re-registers them on the next
+//! connection and includes the last zxid it has seen, so the server can report any changes the client missed.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,7 +9,7 @@ use std::collections::BTreeSet;
 use zebu_proto::Zxid;
 use zebu_proto::client::{AddWatchMode, EventType, SetWatches, WatcherType};
 
-/// The kind of a watch. It depends on the request that registers the watch.
+/// The kind of watch, determined by the request that registers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WatchKind {
     /// A watch set by `getData`, or by `exists` on an existing node.
@@ -34,7 +33,7 @@ pub(crate) struct Watches {
     persistent_recursive: BTreeSet<String>,
 }
 
-/// The kind of a removed watch, as reported in the event for its removal.
+/// The kind of watch that was removed, as reported in the removal event.
 ///
 /// Source: `org.apache.zookeeper.Watcher.Event.EventType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

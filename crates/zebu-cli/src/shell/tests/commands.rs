@@ -14,7 +14,7 @@ fn check_failures(shell: &mut TestShell, cases: &[(&str, &str)]) {
     }
 }
 
-/// Returns the field names of a Stat. The values differ between test runs.
+/// Returns only the field names from a printed Stat, because the values differ between test runs.
 fn stat_names(output: &str) -> Vec<&str> {
     output
         .lines()

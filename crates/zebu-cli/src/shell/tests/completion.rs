@@ -1,4 +1,4 @@
-//! Tests the completion of commands, options and paths.
+//! Tests command, option and path completion.
 
 use super::super::complete::complete;
 use super::*;

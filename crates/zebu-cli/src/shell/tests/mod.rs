@@ -1,4 +1,4 @@
-//! Tests commands against a server in the same process. Each test runs command lines and checks their output.
+//! Tests commands against an in-process server. Each test runs command lines and checks their output.
 
 mod commands;
 mod completion;
@@ -19,7 +19,7 @@ use super::error::ShellError;
 use super::events;
 use super::sink::{Format, Sink};
 
-/// Time limit for an event. It is far longer than any test needs.
+/// How long to wait for an event. This is far longer than any test needs.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 const SETTINGS: Settings = Settings {
@@ -30,7 +30,7 @@ const SETTINGS: Settings = Settings {
     protection: Protection { tls: None, login: None },
 };
 
-/// A server that is used by one test.
+/// A server dedicated to one test.
 struct TestServer {
     server: Server,
     _dir: tempfile::TempDir,

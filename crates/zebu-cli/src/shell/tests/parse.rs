@@ -1,4 +1,4 @@
-//! Tests the parsing of commands, and the errors for invalid commands.
+//! Tests command parsing, and the errors reported for invalid commands.
 
 use zebu_proto::client::{AddWatchMode, WatcherType};
 use zebu_proto::{AclList, CreateMode};

@@ -154,7 +154,7 @@ fn a_session_outlives_its_server_within_the_timeout() {
         listen.port = address.port();
     }
     let server = Server::start(config).unwrap();
-    // The first attempts may fail because the server does not listen yet.
+    // The first attempts may fail because the server is not listening yet.
     while !shell.context.is_connected() {
         let _ = shell.context.client().unwrap().wait_connected();
     }
