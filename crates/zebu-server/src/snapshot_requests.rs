@@ -1,4 +1,4 @@
-//! Passes requests for snapshots from the admin port to the node thread.
+//! Passes snapshot requests from the admin port to the node thread.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +16,7 @@ pub(crate) struct Request {
     pub(crate) begun: oneshot::Sender<()>,
 }
 
-/// Requests for snapshots that the node thread has not handled yet.
+/// Snapshot requests that the node thread has not handled yet.
 #[derive(Default)]
 pub(crate) struct SnapshotRequests {
     waiting: Mutex<Vec<Request>>,

@@ -36,8 +36,8 @@ use crate::thread::guarded;
 /// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// Maximum size of a small tree, in bytes. Snapshots of small trees are taken as often as `snapCount` allows, because
-/// writing them takes only a few milliseconds.
+/// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
+/// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
 /// If the log has its own disk, a snapshot is also due once the log has grown by the free space divided by this value.
 /// A log file can be deleted only after several newer snapshots exist, so with infrequent snapshots the log would fill
@@ -64,8 +64,7 @@ pub(crate) struct Snapshots {
 struct Taken {
     capture: Capture,
     generation: u64,
-    /// Receives the result if a client requested this snapshot. `None` if the server takes the snapshot because it is
-    /// due.
+    /// Receives the result if a client requested this snapshot. `None` for an automatic snapshot.
     asker: Option<Asker>,
 }
 
@@ -145,9 +144,9 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// Threshold for the number of transactions applied since startup. Above it, a snapshot may be due.
+    /// A snapshot may be due once the number of transactions applied since startup exceeds this value.
     txns: u64,
-    /// Threshold for the bytes of transactions logged since startup. Above it, a snapshot may be due.
+    /// A snapshot may be due once the number of transaction bytes logged since startup exceeds this value.
     log_bytes: u64,
     /// Total bytes logged as of the last snapshot, and the log growth required for the next snapshot, as a percentage
     /// of the tree size. `None` after startup, when the log's growth since the last snapshot is unknown.
@@ -166,7 +165,7 @@ impl Due {
     }
 }
 
-/// Estimates the size of a snapshot of the tree, in bytes.
+/// Estimates the tree's snapshot size, in bytes.
 pub(crate) fn tree_bytes(tree: &Tree) -> u64 {
     tree.data_bytes() + NODE_BYTES * tree.node_count() as u64
 }
@@ -225,9 +224,9 @@ impl Snapshots {
         };
     }
 
-    /// Returns whether a snapshot is due. `txns` and `log_bytes` are the number and total size of all transactions
-    /// since the server started. Calls `tree_bytes` only if the result depends on the size of the tree. `log_room` is
-    /// the free space on the log's disk, if the snapshots are on a different disk.
+    /// Returns whether a snapshot is due. `txns` and `log_bytes` are the count and total size of all transactions since
+    /// startup. Calls `tree_bytes` only if the result depends on the tree size. `log_room` is the free space on the
+    /// log's disk, if the snapshots are on a different disk.
     pub(crate) fn is_due(
         &self,
         txns: u64,
@@ -315,7 +314,7 @@ impl Snapshots {
         }
     }
 
-    /// Waits until the snapshot thread has ended.
+    /// Waits for the snapshot thread to exit.
     pub(crate) fn stop(&mut self) {
         self.captures = None;
         self.work.abandon();
@@ -346,8 +345,8 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
             Ok(mut taken) => {
                 let written = write_capture(shared, work, &taken);
                 if let Some(asker) = taken.asker.take() {
-                    // Do not stop the server if a requested snapshot fails: the log still contains all transactions
-                    // that would be in the snapshot.
+                    // A failed on-demand snapshot need not stop the server: the log still holds every transaction the
+                    // snapshot would have contained.
                     let written = written.map_err(|error| error.to_string());
                     let abandoned = || "the server is stopping or looking for a leader".to_owned();
                     let _ = asker.send(written.and_then(|file| file.ok_or_else(abandoned)));
@@ -435,7 +434,7 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
         .map(Some)
 }
 
-/// Returns the sections that follow the nodes in a snapshot. `digest` is the digest of the tree at `zxid`.
+/// Returns the sections that follow the nodes in a snapshot. `digest` is the tree digest at `zxid`.
 pub(crate) fn sections(shared: &Shared, zxid: Zxid, digest: u64) -> Sections {
     let storage = &shared.config.storage;
     Sections {
@@ -509,7 +508,7 @@ mod tests {
             due(None).has_grown(0, 1000 * MIB, None),
             "after a start the log may be long already"
         );
-        // The log has a disk of its own.
+        // Cases where the log has its own disk.
         assert!(!after.has_grown(200 * MIB, 1000 * MIB, Some(3000 * MIB)));
         assert!(after.has_grown(200 * MIB, 1000 * MIB, Some(800 * MIB)));
         assert!(after.has_grown(101 * MIB, 1000 * MIB, Some(0)));
@@ -575,7 +574,7 @@ mod tests {
             };
             let written = std::thread::scope(|scope| {
                 let writing = scope.spawn(|| write_capture(shared, &work, &taken));
-                // Wait until the snapshot waits for the log.
+                // Wait until the snapshot is blocked on the log.
                 while work.changed.notify_all() == 0 {
                     assert!(!writing.is_finished(), "the log lacks a transaction of the snapshot");
                     std::thread::yield_now();

@@ -234,8 +234,8 @@ impl Running {
     fn hold_up(&self, client: &mut Client, request: (i32, &[u8]), ms: u64) {
         let shared = &self.server.shared;
         let first = self.stall();
-        // The node thread is stalled already, so this event and the request both wait in the queue. Once released, the
-        // thread takes both in one batch, and stalls again at this event.
+        // The node thread is already stalled, so this event and the request both wait in the queue. Once released, the
+        // thread takes both in one batch and stalls again on this event.
         let (release, released) = channel::<()>();
         let (stalled, has_stalled) = channel();
         shared.queue.push(NodeEvent::Inspect(Box::new(move |_| {
@@ -375,8 +375,8 @@ fn a_server_ends_although_a_word_waits_for_its_node() {
     running.server.stop();
 }
 
-/// Tests a server that cannot create its next log file. The file is needed for the first transaction after the session
-/// is created.
+/// Tests a server that cannot create its next log file, which it needs for the first transaction after session
+/// creation.
 fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     let running = start(|config| config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1));
     let mut client = Client::new(running.address, 30_000);

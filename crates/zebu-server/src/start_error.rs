@@ -7,7 +7,7 @@ use zebu_store::StoreError;
 
 use crate::exit::ExitCode;
 
-/// The reason why a server could not start.
+/// Why a server could not start.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -17,7 +17,7 @@ pub enum StartError {
     /// A client or metrics port cannot be opened.
     #[error("cannot listen on {address}: {source}; if another program uses this port, stop it, or set another port")]
     Bind {
-        /// Address of the port.
+        /// The address that could not be bound.
         address: SocketAddr,
         /// Error reported by the operating system.
         source: std::io::Error,

@@ -1,4 +1,4 @@
-//! The periodic check of all connections.
+//! Periodically checks all connections.
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -18,10 +18,10 @@ use crate::{heartbeat, leftovers};
 
 mod replaced;
 
-/// Why a connection is closed.
+/// Reason for closing a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// The client does not read its replies, and memory is short.
+    /// The client is not reading its replies, and memory is low.
     Stalled,
     /// The client is neither finishing its request nor reading its replies, and other clients are waiting for the
     /// memory that the request holds.
@@ -104,7 +104,7 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
     closed
 }
 
-/// What decides whether a connection is closed.
+/// Criteria for deciding whether to close a connection.
 struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.

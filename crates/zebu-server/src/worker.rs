@@ -102,8 +102,8 @@ pub(crate) fn start(
     Ok(threads)
 }
 
-/// Starts the threads for TLS handshakes, one for each worker. The first thread also reloads changed certificate files
-/// and downloads revocation lists.
+/// Starts the TLS handshake threads, one per worker. The first thread also reloads changed certificate files and
+/// downloads revocation lists.
 fn start_greeters(
     shared: &Arc<Shared>,
     tls: &Arc<TlsContext>,
@@ -166,7 +166,7 @@ async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
     drain(&shared).await;
 }
 
-/// Waits until all accepted requests have been answered and the connections are closed. Called while the server stops.
+/// Waits until all accepted requests have been answered and the connections are closed. Called during shutdown.
 async fn drain(shared: &Shared) {
     let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
     while !shared.conns.lock().is_empty() && tokio::time::Instant::now() < deadline {
@@ -207,8 +207,8 @@ mod tests {
             let server = Server::start(config).unwrap();
             let secure = server.secure_client_address().unwrap();
             let _first = TcpStream::connect(secure).unwrap();
-            // The server accepts connections in order, so when it closes the second one, it has already counted the
-            // first one.
+            // The server accepts connections in order, so by the time it closes the second, it has already counted the
+            // first.
             let mut second = TcpStream::connect(secure).unwrap();
             assert!(!matches!(second.read(&mut [0]), Ok(1..)), "the second is closed");
             assert_eq!(support::word(server.client_address(), b"ruok"), "imok");

@@ -1,21 +1,21 @@
 //! Faults that can be injected into the simulated servers to check that the simulator finds them.
 //!
 //! Protocol faults are switches in `zebu-member` and `zebu-zab`, behind a cargo feature that only the simulator
-//! enables. All other faults are produced by the simulated disk and network. The table in `docs/historical-bugs.md`
-//! names the source of each fault.
+//! enables. All other faults come from the simulated disk and network. The table in `docs/historical-bugs.md` gives
+//! each fault's source.
 
 use zebu_member::Fault;
 
-/// A fault of a simulated server.
+/// A fault that can be injected into a simulated server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A server reports its log as durable before it is.
     AckBeforeFlush,
-    /// A server does not save the epoch of its history (`currentEpoch`).
+    /// A server does not save its history's epoch (`currentEpoch`).
     EpochNotSaved,
     /// ZOOKEEPER-3023, 3911, 4646: `NEWLEADER` is acknowledged before the history is durable.
     HistoryAckedBeforeDurable,
-    /// ZOOKEEPER-4685: followers acknowledge each transaction of the history before acknowledging the history as a
+    /// ZOOKEEPER-4685: followers acknowledge each transaction in the history before acknowledging the history as a
     /// whole. The leader mistakes the first of these for the `NEWLEADER` acknowledgement.
     FirstAckIsTheHistorys,
     /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
@@ -23,9 +23,9 @@ pub enum Bug {
     CommitBehindNewLeader,
     /// ZOOKEEPER-4643: `currentEpoch` is saved before the history.
     EpochBeforeHistory,
-    /// ZOOKEEPER-4837: a server keeps a snapshot although it contains transactions that were truncated from the log.
+    /// ZOOKEEPER-4837: a server keeps a snapshot that contains transactions truncated from the log.
     SnapshotSurvivesTruncation,
-    /// Truncating a log to a zxid that it does not contain wrongly keeps the first record after that zxid.
+    /// When a log is truncated to a zxid it does not contain, the first record after that zxid wrongly survives.
     FirstRecordSurvivesTruncation,
     /// A leader orders a learner to truncate to a transaction that may not be in the learner's log, for example because
     /// it arrived in a snapshot. A Java learner then keeps a transaction that was never committed.
@@ -33,8 +33,8 @@ pub enum Bug {
     /// ZOOKEEPER-5094: after an interrupted synchronization, a server treats the transactions received so far as its
     /// history, although they are only in memory.
     AbortedSyncKept,
-    /// A leader computes which transactions a learner lacks, but registers the learner for new proposals only some time
-    /// later.
+    /// A leader works out which transactions a learner is missing, but does not register the learner for new proposals
+    /// until later.
     RegisteredLate,
     /// ZOOKEEPER-3642, 2872: a server treats a leader's snapshot as its history before the snapshot is on disk.
     SnapshotNotDurable,
@@ -46,7 +46,7 @@ pub enum Bug {
     HoleInLogOnDisk,
     /// ZOOKEEPER-3104: `NEWLEADER` is sent before the tree.
     NewLeaderBeforeTree,
-    /// ZOOKEEPER-1277, 2789, 4883: a leader does not check whether the zxid counter overflows.
+    /// ZOOKEEPER-1277, 2789, 4883: a leader does not check for zxid counter overflow.
     CounterRunsOn,
     /// ZOOKEEPER-1675, 2136, 3600: a leader answers a sync without confirming that it is still the leader.
     SyncUnconfirmed,
@@ -55,21 +55,19 @@ pub enum Bug {
     /// ZOOKEEPER-2845, 4712, 4541, 4502: in its vote, a server reports its last applied transaction instead of its last
     /// logged one.
     VotesBeforeLogEnds,
-    /// ZOOKEEPER-2355: a server fails while it handles a proposal. It then reports that proposal as the end of its
-    /// history.
+    /// ZOOKEEPER-2355: a server fails while handling a proposal, then reports that proposal as the end of its history.
     LastSeenReported,
-    /// ZOOKEEPER-261, 2325: a server votes although its disk was wiped.
+    /// ZOOKEEPER-261, 2325: a server votes even though its disk was wiped.
     WipedVotes,
     /// A wiped server votes after a restart, although it has received only the leader's tree and not the leader's epoch.
     HalfRefilledVotes,
     /// A server retries a failed write or fsync in a new file.
     FailedFsyncRetried,
-    /// A server follows a leader of an older epoch, and the leader accepts it.
+    /// A server follows a leader from an older epoch, and the leader accepts it.
     EpochGoesBack,
     /// After a pause, a leader steps down without first proposing the transactions that it has prepared.
     ProposedLate,
-    /// A learner accepts the session of any client that reconnects, without asking the leader whether the session
-    /// exists.
+    /// A learner accepts any reconnecting client's session without asking the leader whether the session exists.
     SessionsUnasked,
     /// A learner does not report to its leader which clients have been active.
     ClientsNotHeardOf,
@@ -77,8 +75,8 @@ pub enum Bug {
     RevalidatedEarly,
     /// After a client reconnects, its reads do not wait for its earlier writes.
     EarlierWritesOvertaken,
-    /// A server does not save the last proposed configuration of the ensemble. After a restart, it knows only the
-    /// committed one.
+    /// A server does not save the last proposed ensemble configuration. After a restart, it knows only the committed
+    /// one.
     LastSeenForgotten,
     /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement on a later
     /// start, even though another implementation has used the directory in between.
@@ -90,9 +88,9 @@ pub enum Bug {
     SnapshotOfOneProgram,
     /// ZOOKEEPER-4026: a create in a multi is logged as a create2, which servers of older releases skip.
     CreateSkippedInMulti,
-    /// A learner fails to notice that applying a transaction gave it a different result than the leader got.
+    /// A learner fails to notice that its result from applying a transaction differs from the leader's.
     DivergenceUnnoticed,
-    /// The newest log file was deleted, and the server does not detect this when it starts.
+    /// A server fails to detect at startup that its newest log file was deleted.
     LostLogUnnoticed,
     /// A learner keeps waking up with nothing to do, which ties up a CPU core.
     NeverRests,
@@ -104,7 +102,7 @@ pub enum Bug {
     LogContinuedAfterGap,
     /// A leader handing over leadership closes its connections before sending the last commits.
     LinksEndedUnflushed,
-    /// A leader disconnects a learner that needs longer than `initLimit` to receive a tree.
+    /// A leader disconnects a learner that takes longer than `initLimit` to receive a tree.
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
@@ -117,11 +115,11 @@ pub enum Bug {
     /// After a pause, a server declares other servers silent without first reading the messages they sent during the
     /// pause.
     PauseJudged,
-    /// A leader accepts writes although its disk is nearly full.
+    /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,
     /// A server whose disk was nearly full refuses writes until it is restarted.
     RoomUnnoticed,
-    /// A leader steps down whenever its disk is nearly full, even if the disks of all other servers are full too.
+    /// A leader steps down whenever its disk is nearly full, even if every other server's disk is full too.
     LowLeaderGivesUp,
 }
 

@@ -1,4 +1,4 @@
-//! Disk operations of the simulated servers, with the injected faults of [`Bug`].
+//! Disk operations for simulated servers, with [`Bug`] faults injected.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::Bug;
 use crate::java;
 use crate::server::{Dump, Machine, Stored, copy_of, load, write_snapshot, write_snapshot_for};
 
-/// State that is used only by the injected faults of [`Bug`].
+/// State used only for injecting [`Bug`] faults.
 #[derive(Debug, Default)]
 pub(crate) struct Wrong {
     /// Proposals that a leader has sent between DIFF, TRUNC or SNAP and `NEWLEADER`.
@@ -174,7 +174,7 @@ impl Machine {
         }
     }
 
-    /// Reads a part of the log without checking for gaps.
+    /// Reads part of the log without checking for gaps.
     pub(crate) fn log_part_with_holes(&self, after: Zxid, until: Zxid) -> Stored<Option<LogPart>> {
         let (mut before, mut entries) = (None, Vec::new());
         for file in self.store.logs()? {
@@ -202,7 +202,7 @@ fn cut_files(store: &Store, last: Zxid) -> Stored<()> {
     }
 }
 
-/// Returns the transaction as a server with this fault decodes it. The wrongly decoded transaction has no digest, so
+/// Returns the transaction as a server with this fault would decode it. The misdecoded transaction has no digest, so
 /// that the server does not detect the fault.
 pub(crate) fn understood(bug: Option<Bug>, txn: &Bytes) -> Option<Bytes> {
     if !matches!(bug, Some(Bug::CreateSkippedInMulti | Bug::DivergenceUnnoticed)) {

@@ -12,10 +12,10 @@ use zebu_tree::Settings;
 
 use crate::server::{check_replayed, fingerprint};
 
-/// The data directory of the simulated servers.
+/// The simulated servers' data directory.
 pub(crate) const DIR: &str = "/data/version-2";
 
-/// The state of a server after its start.
+/// A server's state after startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     /// The last transaction in the server's history.
@@ -26,7 +26,7 @@ pub(crate) struct Standing {
     pub(crate) current: Epoch,
 }
 
-/// Simulates a start on `disk` without changing any file.
+/// Simulates starting a Java server on `disk`, without changing any files.
 pub(crate) fn start(disk: &SimDisk) -> Result<Standing, Refusal> {
     let mut sink = TreeSink::new(Settings::default(), 0);
     let java::ServerState { last, current } = java::start(disk, &StoreOptions::new("/data"), &mut sink)?;

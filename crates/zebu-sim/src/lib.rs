@@ -10,7 +10,7 @@
 //! virtual clock, disk and network (`server/machine.rs`), and makes no protocol decisions. The same seed and plan give
 //! the same run on every machine.
 //!
-//! The module `checker` checks these invariants at every step:
+//! The `checker` module checks these invariants at every step:
 //!
 //! * I1: each epoch has only one leader.
 //! * I2: there is only one committed history.
@@ -49,14 +49,14 @@ pub use world::{Ensemble, Op, Part};
 pub use zebu_proto::CreateMode;
 pub use zebu_store::sim_disk::Fault;
 
-/// Parameters of a simulated run: the size of the ensemble, its features and its faults.
+/// Parameters for a simulated run: ensemble size, features and faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// Number of voters.
     pub voters: usize,
     /// Number of observers.
     pub observers: usize,
-    /// Number of additional servers, which are not members of the ensemble at first but may join it.
+    /// Number of extra servers that start outside the ensemble but may join it.
     pub strangers: usize,
     /// Maximum time between membership changes, in virtual milliseconds; `None` for a fixed membership.
     pub change_ms_max: Option<u64>,
@@ -72,18 +72,18 @@ pub struct Plan {
     pub has_observer_masters: bool,
     /// Whether observers write a log and snapshots (`syncEnabled`).
     pub observers_write_log: bool,
-    /// Enables three kinds of faults: servers switch between zebu and Java at restarts, are interrupted while they
-    /// install a leader's tree, and lose log files.
+    /// Enables three kinds of fault: switching between zebu and Java on restart, interruptions while installing a
+    /// leader's tree, and lost log files.
     pub is_mixed: bool,
     /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,
     /// Maximum time between faults, in virtual milliseconds.
     pub fault_ms_max: u64,
-    /// Maximum interval between injected shortages of disk space, in virtual milliseconds. `None` disables them.
+    /// Maximum interval between injected disk space shortages, in virtual milliseconds. `None` disables them.
     pub low_disk_ms_max: Option<u64>,
     /// How far a server's disk may lag while other servers commit transactions, in bytes of unlogged transactions.
     pub unlogged_bytes_max: usize,
-    /// Value of the zxid counter at which an epoch is exhausted. `None` uses the real limit.
+    /// Zxid counter value at which an epoch is exhausted. `None` uses the real limit.
     pub counter_end: Option<u32>,
     /// Maximum time to send one chunk of a tree, in virtual milliseconds.
     pub piece_ms_max: u64,
@@ -102,7 +102,7 @@ impl Default for Plan {
 }
 
 impl Plan {
-    /// The plans of a campaign, by name.
+    /// All campaign plans, by name.
     pub const ALL: [(&str, Self); 21] = [
         ("three", Self::DEFAULT),
         (
@@ -313,22 +313,22 @@ impl Plan {
     }
 }
 
-/// Numbers of events in a run.
+/// Event counts for a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Processes started.
     pub starts: u64,
     /// Leaders established.
     pub epochs: u64,
-    /// Times that a server ended its role.
+    /// Number of times a server left its role.
     pub settles: u64,
     /// Number of transactions in the committed history at the end of the run.
     pub committed: u64,
     /// Number of writes that were acknowledged to clients.
     pub acknowledged: u64,
-    /// Reads that followed a `sync`.
+    /// Number of reads that followed a `sync`.
     pub synced_reads: u64,
-    /// Number of synchronizations in which a learner received only the transactions that it lacked.
+    /// Number of synchronizations in which a learner received only its missing transactions.
     pub diffs: u64,
     /// Number of synchronizations for which the leader had to read older transactions from its log on disk. Also
     /// included in `diffs`.
@@ -345,11 +345,11 @@ pub struct Report {
     pub hand_overs: u64,
     /// Number of times that a server stopped because its disk had failed or was full.
     pub disk_failures: u64,
-    /// Disks that were wiped.
+    /// Number of disk wipes.
     pub wipes: u64,
     /// Number of writes that were refused because the leader's disk was nearly full.
     pub refused: u64,
-    /// Number of server starts at which a Java server would have loaded the same state.
+    /// Number of startups at which a Java server would have loaded the same state.
     pub starts_for_both: u64,
     /// Number of times that a server was started as a Java server.
     pub java_starts: u64,
@@ -357,15 +357,15 @@ pub struct Report {
     pub lost_logs: u64,
     /// Number of ensemble configurations that took effect.
     pub changes: u64,
-    /// Sessions created for clients.
+    /// Number of client sessions created.
     pub sessions: u64,
     /// Number of times that a client resumed its session on a new connection.
     pub renewals: u64,
-    /// Number of times that a client was informed that its session had expired.
+    /// Number of times a client was told that its session had expired.
     pub expirations: u64,
     /// Watch events.
     pub events: u64,
-    /// Time from the end of the faults until all servers served clients, in virtual milliseconds.
+    /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
     pub recovery_ms: u64,
     /// Time it took for a server with free disk space to become leader after some disks became nearly full, in virtual
     /// milliseconds.
@@ -425,7 +425,7 @@ impl fmt::Display for Violation {
 /// Simulates one ensemble.
 ///
 /// # Errors
-/// Returns the first violation of an invariant. A failed assertion in the program counts as a violation, too.
+/// Returns the first invariant violation. A failed assertion also counts as a violation.
 pub fn run(seed: u64, plan: Plan) -> Result<Report, Violation> {
     let run = catch_unwind(AssertUnwindSafe(|| world::World::new(seed, plan).run()));
     run.unwrap_or_else(|panic| {

@@ -1,4 +1,4 @@
-//! One process of a simulated server: a member of an ensemble and its environment.
+//! A simulated server process: an ensemble member and its environment.
 
 mod files;
 mod machine;
@@ -22,7 +22,7 @@ pub(crate) use self::machine::{Conditions, Kept, Machine, Stop};
 pub(crate) use self::steps::{Packet, Step};
 use crate::{Bug, Random};
 
-/// The marker file on the disk of a new server. If the disk is empty and lacks this file, the server has lost its data.
+/// Marker file on a new server's disk. If the disk is empty and lacks this file, the server has lost its data.
 pub(crate) const NEW_SERVER_MARKER: &str = "/data/initialize";
 
 /// A running process.
@@ -38,7 +38,7 @@ pub(crate) struct Process {
     pub(crate) ends_by: Option<u64>,
 }
 
-/// Parameters for the start of a process.
+/// Process startup parameters.
 pub(crate) struct Setup {
     pub(crate) member: MemberConfig,
     pub(crate) peer: PeerConfig,
@@ -51,7 +51,7 @@ pub(crate) struct Setup {
     pub(crate) is_java: bool,
     /// Whether to inject frequent power failures while the server installs or logs a leader's history.
     pub(crate) is_interrupted: bool,
-    /// Whether the server acknowledges each transaction of a history before acknowledging the history as a whole.
+    /// Whether the server acknowledges each transaction in a history before acknowledging the history as a whole.
     pub(crate) acknowledges_early: bool,
     /// A tree that replaces the files on disk before the server starts ([`Bug::InstallCompletedLate`]).
     pub(crate) interrupted: Option<Dump>,

@@ -47,7 +47,7 @@ impl Socket {
         }))
     }
 
-    /// Returns the session of this connection, if it has one.
+    /// Returns this connection's session, if it has one.
     pub(crate) fn handle(&self) -> Option<Arc<SessionHandle>> {
         self.0.session.borrow().clone()
     }
@@ -75,14 +75,14 @@ pub(crate) enum Told {
     Closed,
 }
 
-/// The output of a server to all its clients, in order.
+/// A server's output to all its clients, in order.
 #[derive(Default)]
 pub(crate) struct Outbox {
     told: Vec<(ConnId, Option<Epoch>, Told)>,
     pub(crate) now: Millis,
-    /// The epoch in which the server serves clients.
+    /// The epoch in which the server is serving clients.
     pub(crate) epoch: Option<Epoch>,
-    /// Injected fault ([`Bug::EarlierWritesOvertaken`]).
+    /// Whether [`Bug::EarlierWritesOvertaken`] is injected.
     overtakes_earlier_writes: bool,
 }
 
@@ -157,7 +157,7 @@ impl Outputs<Socket> for Outbox {
     }
 }
 
-/// The watches of a server.
+/// A server's watches.
 pub(crate) struct Watches(RefCell<WatchTable<Socket>>);
 
 impl Default for Watches {

@@ -1,7 +1,7 @@
 //! Simulates ensembles with random faults. Each seed is one run.
 //!
 //! `ZEBU_SIM_SEEDS=20000 cargo test --release -p zebu-sim` runs a longer campaign. `ZEBU_SIM_SEED=1162` runs a single
-//! seed, and prints all events if it fails. The program `campaign` runs long campaigns on all cores and shows their
+//! seed, and prints all events if it fails. The `campaign` program runs long campaigns on all cores and shows their
 //! progress.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
@@ -263,8 +263,8 @@ fn faults_of_programs_that_show_rarely_are_found() {
     are_found(&LATE);
 }
 
-/// Every fault must be included in one of the two lists `SOON` and `LATE`, or be covered by a scenario. Scenarios
-/// create situations that are too rare in random runs.
+/// Every fault must be listed in `SOON` or `LATE`, or be covered by a scenario. Scenarios create situations that are
+/// too rare in random runs.
 #[test]
 fn every_fault_of_a_program_is_looked_for() {
     let looked_for = |bug| SOON.iter().chain(&LATE).any(|(known, ..)| *known == bug);

@@ -1,7 +1,7 @@
 //! Measures how long flushing, loading and replaying take on this machine.
 //!
-//! Run this with `cargo run --release -p zebu-store --example measure -- DIR`. The directory DIR must not exist yet. It
-//! is not removed afterwards.
+//! Run with `cargo run --release -p zebu-store --example measure -- DIR`. DIR must not exist yet, and is not removed
+//! afterwards.
 
 use std::error::Error;
 use std::path::Path;
@@ -76,7 +76,7 @@ fn open(dir: &Path, compression: Compression) -> Result<Store, Box<dyn Error>> {
     Ok(Store::open(Arc::new(RealDisk), options)?)
 }
 
-/// Prints the median, the 99th percentile and the maximum of the measured times.
+/// Prints the median, 99th percentile and maximum of the measured times.
 fn show(name: &str, mut times: Vec<Duration>) {
     times.sort();
     let at = |share: usize| times[(times.len() - 1) * share / 100];

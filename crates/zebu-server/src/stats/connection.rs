@@ -1,19 +1,19 @@
-//! Statistics of one client connection.
+//! Per-connection statistics.
 
 use zebu_node::Answered;
 use zebu_proto::Millis;
 
 use super::values::Reading;
 
-/// Counters of one connection.
+/// Counters for a single connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ConnStats {
     pub(crate) received: u64,
     pub(crate) sent: u64,
-    /// Latency of the requests, in milliseconds.
+    /// Request latency, in milliseconds.
     pub(crate) latency: Reading,
     pub(crate) last_latency_ms: u64,
-    /// Operation code of the last answered request, as the client sent it; `None` if the request was refused.
+    /// Opcode of the last answered request, as sent by the client; `None` if the request was refused.
     pub(crate) last_op: Option<i32>,
     /// The last non-negative request id (cxid) received. 0 before the first request, and −1 after a reset.
     pub(crate) last_cxid: i64,
@@ -24,7 +24,7 @@ pub(crate) struct ConnStats {
 }
 
 impl ConnStats {
-    /// Returns the counters of a new connection.
+    /// Returns the initial counters for a new connection.
     pub(crate) const fn new() -> Self {
         Self {
             received: 0,
@@ -43,7 +43,7 @@ impl ConnStats {
         }
     }
 
-    /// Returns the counters of a connection after a reset. Source: `ServerCnxn.resetStats`.
+    /// Returns a connection's counters as they are after a reset. Source: `ServerCnxn.resetStats`.
     pub(crate) const fn reset() -> Self {
         Self {
             last_cxid: -1,

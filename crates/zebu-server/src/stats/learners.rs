@@ -24,7 +24,7 @@ pub(crate) struct LearnerQueue {
 pub(crate) struct LearnerQueues(Mutex<BTreeMap<i64, Arc<LearnerQueue>>>);
 
 impl LearnerQueues {
-    /// Returns the measurements for a learner; `None` if there are too many other learners.
+    /// Returns a learner's measurements, or `None` if too many other learners are already tracked.
     pub(crate) fn of(&self, sid: i64) -> Option<Arc<LearnerQueue>> {
         let mut all = self.0.lock();
         if all.len() >= LEARNERS_MAX && !all.contains_key(&sid) {
@@ -39,7 +39,7 @@ impl LearnerQueues {
         all.iter().map(|(sid, queue)| (sid.to_string(), read(queue))).collect()
     }
 
-    /// Copies the histograms of all learners.
+    /// Saves a copy of every learner's histograms.
     pub(super) fn keep_copies(&self) {
         for queue in self.0.lock().values() {
             queue.waiting.keep_copy();

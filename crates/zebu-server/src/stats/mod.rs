@@ -1,4 +1,4 @@
-//! Counters and measurements of a running server. The `metrics` module defines the names they are reported under.
+//! Counters and measurements for a running server. The `metrics` module defines the names they are reported under.
 //!
 //! Counters are relaxed atomics. Threads do not update them for each request: [`Run`], [`Replies`] and `NodeTimes`
 //! collect the values from several requests, and then add them in one step.
@@ -26,7 +26,7 @@ pub(crate) use self::recent::INTERVAL as COPY_INTERVAL;
 pub(crate) use self::replies::{OpCounts, Replies, Sizes};
 pub(crate) use self::values::{Counter, Distribution, Reading, Run};
 
-/// Counters of the whole server.
+/// Server-wide counters.
 #[derive(Default)]
 pub(crate) struct ServerStats {
     /// Number of packets received from clients: requests, handshakes and four-letter words.
@@ -35,9 +35,9 @@ pub(crate) struct ServerStats {
     pub(crate) sent: Counter,
     /// Number of bytes received from clients.
     pub(crate) received_bytes: Counter,
-    /// Total size of the replies in bytes, without the four-byte length prefixes.
+    /// Total reply size in bytes, excluding the 4-byte length prefixes.
     pub(crate) reply_bytes: Counter,
-    /// Total size of the watch events sent to clients, in bytes and without the length prefixes.
+    /// Total size in bytes of the watch events sent to clients, excluding length prefixes.
     pub(crate) event_bytes: Counter,
     pub(crate) reply_sizes: Sizes,
     /// Time from receiving a read request to answering it, in milliseconds.
@@ -57,7 +57,7 @@ pub(crate) struct ServerStats {
     pub(crate) startup: Startup,
     pub(crate) ensemble: EnsembleCounts,
     pub(crate) admin: AdminCounts,
-    /// Sizes of reads and writes by top-level node.
+    /// Read and write sizes by top-level node.
     pub(crate) reads: Namespaces,
     pub(crate) writes: Namespaces,
     /// Counts of writes rejected by hard quotas. The tree updates them through a callback in its settings.
@@ -66,7 +66,7 @@ pub(crate) struct ServerStats {
     pub(crate) fatal_errors: Counter,
 }
 
-/// Counts of connections by outcome.
+/// Connection counts by outcome.
 #[derive(Default)]
 pub(crate) struct ConnectionCounts {
     /// Number of handshakes that were accepted.
@@ -89,7 +89,7 @@ pub(crate) struct ConnectionCounts {
     pub(crate) dropped: Counter,
     /// Number of connections closed because they did not request a session in time.
     pub(crate) sessionless_expired: Counter,
-    /// Token deficit of the connection throttle's bucket, sampled at each accepted handshake.
+    /// Token deficit in the connection throttle's bucket, sampled at each accepted handshake.
     pub(crate) token_deficit: Distribution,
 }
 
@@ -116,7 +116,7 @@ pub(crate) struct RequestCounts {
     pub(crate) ensemble_names_skipped: Counter,
     /// Number of times a connection had to wait because too many requests were in flight.
     pub(crate) throttle_waits: Counter,
-    /// How long each wait lasted when too many requests were in flight, in milliseconds.
+    /// Time spent in each wait caused by too many in-flight requests, in milliseconds.
     pub(crate) throttled_ms: Distribution,
     /// Number of requests refused because they had waited too long.
     pub(crate) throttled: Counter,
@@ -130,7 +130,7 @@ pub(crate) struct RequestCounts {
     pub(crate) large_rejected: Counter,
 }
 
-/// Measurements of the transaction log.
+/// Transaction log metrics.
 #[derive(Default)]
 pub(crate) struct LogCounts {
     /// Duration of each flush to disk, in microseconds.
@@ -141,11 +141,11 @@ pub(crate) struct LogCounts {
     pub(crate) slow_flushes: Counter,
 }
 
-/// Measurements of the node thread.
+/// Node thread metrics.
 #[derive(Default)]
 pub(crate) struct NodeCounts {
-    /// Duration of each step of the node thread, in microseconds, excluding disk waits. The node thread cannot answer
-    /// clients during a step.
+    /// Duration of each node thread step in microseconds, excluding disk waits. The node thread cannot answer clients
+    /// during a step.
     pub(crate) step_us: Distribution,
     /// How long requests wait in the node thread's queue, in milliseconds.
     pub(crate) queue_ms: Distribution,
@@ -181,7 +181,7 @@ pub(crate) struct TxnTimes {
     pub(crate) applied: Distribution,
 }
 
-/// Counters of a server's work in its ensemble.
+/// Counters for a server's activity as an ensemble member.
 #[derive(Default)]
 pub(crate) struct EnsembleCounts {
     /// Number of times this server started looking for a leader.
@@ -211,7 +211,7 @@ pub(crate) struct EnsembleCounts {
     /// Counts of proposals and commits received by this learner.
     pub(crate) proposals_received: Counter,
     pub(crate) commits_received: Counter,
-    /// Number of times that a learner asked this server whether a client's session is still valid.
+    /// Number of times a learner asked this server whether a client's session was still valid.
     pub(crate) revalidations: Counter,
     /// Time from preparing a transaction until a learner acknowledges it, in milliseconds, keyed by server id.
     pub(crate) acks: Mutex<BTreeMap<i64, Distribution>>,
@@ -221,28 +221,28 @@ pub(crate) struct EnsembleCounts {
     pub(crate) divergences_before: AtomicU64,
 }
 
-/// Counters of the admin server.
+/// Admin server counters.
 #[derive(Default)]
 pub(crate) struct AdminCounts {
-    /// Counts of requested snapshots that failed, and of snapshot requests refused for coming too soon after the last
-    /// accepted request.
+    /// Number of requested snapshots that failed, and number of snapshot requests refused for arriving too soon after
+    /// the last accepted one.
     pub(crate) snapshots_failed: Counter,
     pub(crate) snapshots_limited: Counter,
     /// Counts of failed restores, and of restore requests refused because another restore was in progress or too
     /// recent.
     pub(crate) restores_failed: Counter,
     pub(crate) restores_limited: Counter,
-    /// Duration of the successful restores, in milliseconds.
+    /// Duration of each successful restore, in milliseconds.
     pub(crate) restore_ms: Distribution,
     /// Number of plain-text connections to a port that also accepts TLS. The admin server starts counting as soon as it
     /// is up, and sets this field once the data is loaded.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 
-/// Statistics about loading the database when the server starts.
+/// Statistics on loading the database at startup.
 #[derive(Default)]
 pub(crate) struct Startup {
-    /// Duration of the whole load, in milliseconds.
+    /// Total load time, in milliseconds.
     pub(crate) load_ms: Distribution,
     /// Number of transactions replayed on top of the snapshot.
     pub(crate) txns: Distribution,
@@ -273,8 +273,8 @@ impl ServerStats {
         }
     }
 
-    /// Returns the counters that can be reset. As with Java ZooKeeper, failed authentications and slow flushes of the log
-    /// are not among them. Source: `ServerStats.reset`.
+    /// Returns the resettable counters. As in Java ZooKeeper, these exclude failed authentications and slow log
+    /// flushes. Source: `ServerStats.reset`.
     fn counters(&self) -> Vec<&Counter> {
         let Self {
             connections,

@@ -8,7 +8,7 @@ use zebu_proto::txn::TxnHeader;
 
 use super::values::{Counter, Reading, Summary};
 
-/// Size of the hash table. Each entry is for one top-level node, and the table never grows.
+/// Number of slots in the hash table. Each slot holds one top-level node, and the table never grows.
 const PLACES: usize = 128;
 /// Maximum number of top-level nodes in the table. The remaining slots stay empty, so that every lookup soon hits an
 /// empty slot and stops.
@@ -64,7 +64,7 @@ impl Namespaces {
         &self.others
     }
 
-    /// Returns the sizes for each top-level node, in alphabetical order. The last entry is for all nodes that are not
+    /// Returns the sizes for each top-level node, in alphabetical order. The last entry covers all nodes that are not
     /// in the table.
     pub(crate) fn read(&self) -> Vec<(String, Reading)> {
         let places = self.places.get().into_iter().flat_map(|places| places.iter());
@@ -90,7 +90,7 @@ impl Namespaces {
     }
 }
 
-/// Number of reads at the start of each step whose paths are always examined. After that, one read in every
+/// How many reads at the start of each step always have their paths examined. After that, one read in every
 /// [`READS_PER_SAMPLE`] is sampled and stands in for the rest. A server answers millions of reads per second, so
 /// examining every path would cost a few percent of throughput.
 const EXACT_READS: u64 = 8;
@@ -116,7 +116,7 @@ impl<'a> Collected<'a> {
     ///
     /// Source: `DataTree.updateReadStat`.
     pub(crate) fn add_read(&mut self, to: &Namespaces, op: i32, request: &'a [u8], frame_bytes: usize) {
-        /// Length prefix and header of a reply.
+        /// Size of a reply's length prefix and header.
         const HEAD_BYTES: usize = 20;
         const COUNTED: [i32; 4] = [
             OpCode::GetData.code(),
@@ -149,8 +149,7 @@ impl<'a> Collected<'a> {
         if op != OpCode::Multi.code() {
             return self.add_change(to, op, body);
         }
-        // The body of a multi transaction begins with the number of elements. Each element consists of an operation
-        // code and a buffer.
+        // A multi transaction's body starts with the element count. Each element is an opcode followed by a buffer.
         let mut rest = body.get(4..).unwrap_or_default();
         while let Some((op, more)) = rest.split_first_chunk()
             && let Some((element, more)) = split_text(more)
@@ -183,8 +182,8 @@ impl<'a> Collected<'a> {
         self.sizes.add(self.last, 1 + std::mem::take(&mut self.skipped));
     }
 
-    /// Returns whether a path begins with the name of the current top-level node. This comparison accounts for nearly
-    /// all of the time that the statistics add to a request.
+    /// Returns whether a path starts with the current top-level node's name. This comparison accounts for nearly all of
+    /// the per-request cost of statistics.
     fn is_below_same_node(&self, path: &[u8]) -> bool {
         let rest = path.get(1..).and_then(|rest| rest.strip_prefix(self.name));
         !self.name.is_empty() && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
@@ -199,14 +198,13 @@ impl<'a> Collected<'a> {
     }
 }
 
-/// Reads a string or buffer with a length prefix from the beginning of `bytes`. Returns its contents and the remaining
-/// bytes.
+/// Reads a length-prefixed string or buffer from the start of `bytes`. Returns its contents and the remaining bytes.
 fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(i32::from_be_bytes(*len)).ok()?)
 }
 
-/// Returns the name of the top-level node in a path; `None` for the root.
+/// Returns the name of a path's top-level node, or `None` for the root.
 fn top_of(path: &[u8]) -> Option<&[u8]> {
     let rest = path.strip_prefix(b"/")?;
     rest.split(|byte| *byte == b'/').next().filter(|name| !name.is_empty())

@@ -11,17 +11,17 @@ use std::time::Duration;
 
 use super::Distribution;
 
-/// Time between two copies.
+/// Interval between copies of a histogram's counts.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(120);
 /// Number of copies kept. With this many, "recent" means the last 8 to 10 minutes.
 const COPIES: usize = 5;
 
-/// Earlier counts of a histogram, oldest first.
+/// A histogram's earlier counts, oldest first.
 #[derive(Default)]
 pub(super) struct Copies(VecDeque<Box<[u64]>>);
 
 impl Copies {
-    /// Adds a copy of the current counts. If there are too many copies, removes the oldest one.
+    /// Saves a copy of the current counts, dropping the oldest copy if there are too many.
     pub(super) fn add(&mut self, counts: &[u64]) {
         let length = counts.iter().rposition(|count| *count > 0).map_or(0, |last| last + 1);
         if self.0.len() == COPIES {
@@ -30,8 +30,8 @@ impl Copies {
         self.0.push_back(counts[..length].into());
     }
 
-    /// Subtracts the oldest copy from the current counts. Subtracts nothing until there are enough copies, for example
-    /// in the first minutes after the server has started.
+    /// Subtracts the oldest copy from the current counts. Does nothing until there are enough copies, for example in
+    /// the first few minutes after startup.
     pub(super) fn subtract_oldest(&self, counts: &mut [u64]) {
         let Some(oldest) = self.0.front().filter(|_| self.0.len() == COPIES) else {
             return;
@@ -47,7 +47,7 @@ impl Copies {
 }
 
 impl super::ServerStats {
-    /// Copies the counts of all histograms. Call this once in each [`INTERVAL`], even if nobody reads the statistics.
+    /// Saves a copy of every histogram's counts. Call this once per [`INTERVAL`], even if nobody reads the statistics.
     pub(crate) fn keep_copies(&self) {
         self.distributions().into_iter().for_each(Distribution::keep_copy);
         self.ensemble.acks.lock().values().for_each(Distribution::keep_copy);

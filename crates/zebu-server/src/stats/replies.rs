@@ -7,8 +7,7 @@ use zebu_proto::OpCode;
 use super::ServerStats;
 use super::values::Counter;
 
-/// Sizes of the last, the smallest and the largest reply, in bytes. Like Java ZooKeeper, reports −1 before the first
-/// reply.
+/// Last, minimum and maximum reply size, in bytes. As in Java ZooKeeper, each is reported as −1 until the first reply.
 pub(crate) struct Sizes {
     /// Before the first reply, `last` and `min` are `u64::MAX` and `max_plus_one` is 0.
     last: AtomicU64,
@@ -37,7 +36,7 @@ impl Sizes {
         }
     }
 
-    /// Returns the sizes of the last, the smallest and the largest reply.
+    /// Returns the last, minimum and maximum reply size.
     pub(crate) fn read(&self) -> [i64; 3] {
         [
             self.last.load(Ordering::Relaxed),
@@ -54,7 +53,7 @@ impl Sizes {
     }
 }
 
-/// Collects the statistics of several replies, to add them to [`ServerStats`] in one step.
+/// Accumulates statistics for several replies so that they can be added to [`ServerStats`] in one step.
 pub(crate) struct Replies {
     bytes: u64,
     last: u64,
@@ -78,7 +77,7 @@ impl Replies {
         }
     }
 
-    /// Counts the reply to an operation with code `op`. `frame_bytes` includes the four-byte length prefix.
+    /// Counts a reply to a request with opcode `op`. `frame_bytes` includes the 4-byte length prefix.
     pub(crate) fn add(&mut self, stats: &ServerStats, op: i32, frame_bytes: usize) {
         let size = (frame_bytes as u64).saturating_sub(4);
         self.bytes += size;
@@ -112,7 +111,7 @@ impl Replies {
 #[derive(Default)]
 pub(crate) struct OpCounts([Counter; OPS]);
 
-/// Number of places in [`OpCounts`].
+/// Number of slots in [`OpCounts`].
 const OPS: usize = 23;
 
 impl OpCounts {
@@ -129,7 +128,7 @@ impl OpCounts {
         self.add(OpCode::CreateSession.code(), 1);
     }
 
-    /// Returns the number of answered requests with this operation. All versions of an operation, such as `create` and
+    /// Returns the number of answered requests for this operation. Variants of an operation, such as `create` and
     /// `create2`, are counted together.
     pub(crate) fn get(&self, op: OpCode) -> u64 {
         op_place(op).map_or(0, |place| self.0[place].get())
@@ -144,7 +143,7 @@ impl OpCounts {
     }
 }
 
-/// Returns the index of an operation in [`OpCounts`]. Source: the metrics `op_count_*` of Java ZooKeeper 3.10.
+/// Returns an operation's index in [`OpCounts`]. Source: Java ZooKeeper 3.10's `op_count_*` metrics.
 const fn op_place(op: OpCode) -> Option<usize> {
     Some(match op {
         OpCode::AddWatch => 0,

@@ -1,4 +1,4 @@
-//! Counters and distributions that all threads of a server can add to.
+//! Counters and distributions that any server thread can update.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,8 +51,8 @@ impl Summary {
         if value > 0 {
             self.total.fetch_add(value.saturating_mul(count), Ordering::Relaxed);
         }
-        // The minimum and the maximum rarely change, so write them only if necessary. Without writes, all processor
-        // cores can keep a copy of the cache line.
+        // The minimum and maximum rarely change, so write them only when necessary. As long as nothing is written,
+        // every core can keep its copy of the cache line.
         if value < self.min.load(Ordering::Relaxed) {
             self.min.fetch_min(value, Ordering::Relaxed);
         }
@@ -146,7 +146,7 @@ impl Reading {
 
 /// Each value below this limit has its own histogram bucket.
 const EXACT: u64 = 16;
-/// Number of histogram buckets between two powers of two.
+/// Number of histogram buckets between consecutive powers of two.
 const STEPS: usize = 8;
 /// Number of histogram buckets: one for each exact value, then eight for each power of two from 2^4 to 2^31. The last
 /// bucket also counts all larger values.
@@ -157,7 +157,7 @@ const BUCKETS: usize = 16 + 28 * STEPS;
 #[derive(Default)]
 pub(crate) struct Distribution {
     summary: Summary,
-    /// Allocated on first use: a server has dozens of distributions, and most are for roles that it does not have.
+    /// Allocated on first use: a server has dozens of distributions, and most belong to roles it does not hold.
     buckets: OnceLock<Box<[AtomicU64; BUCKETS]>>,
     /// Earlier values of `buckets`.
     copies: Mutex<Copies>,
@@ -209,7 +209,7 @@ impl Distribution {
             .map_or(0, |buckets| buckets[bucket].load(Ordering::Relaxed))
     }
 
-    /// Returns quantiles of the measurements in `counts`, which contain some or all values of this distribution.
+    /// Computes quantiles from `counts`, which covers some or all of this distribution's measurements.
     fn quantiles_of<const N: usize>(&self, counts: &[u64], shares: [f64; N]) -> [u64; N] {
         let all: u64 = counts.iter().sum();
         let reading = self.read();

@@ -1,4 +1,4 @@
-//! Measures the memory held by values that only unsent replies still refer to.
+//! Measures the memory held by values that are now referenced only by unsent replies.
 //!
 //! Replies share large values with the tree, so they usually cost almost no extra memory. But once a value is replaced
 //! or its node is deleted, unsent replies keep the old value alive until the clients read them.
@@ -26,7 +26,7 @@ pub(super) struct Replaced {
     next: Instant,
 }
 
-/// A value in unsent replies.
+/// A value referenced by unsent replies.
 #[derive(Default)]
 struct Found {
     /// Number of times this value occurs in unsent replies.
@@ -43,13 +43,13 @@ impl Replaced {
         }
     }
 
-    /// Returns how much memory was measured for a connection, in bytes.
+    /// Returns a connection's measured memory use, in bytes.
     pub(super) fn of(&self, conn: &Conn) -> usize {
         self.by_conn.get(&conn.id).copied().unwrap_or(0)
     }
 
-    /// Measures the memory held by values that only unsent replies still refer to. Does nothing if unsent replies share
-    /// little data with the tree, or if the last measurement was very recent.
+    /// Measures the memory held by values that are now referenced only by unsent replies. Does nothing if unsent
+    /// replies share little data with the tree, or if the last measurement was very recent.
     pub(super) async fn measure(&mut self, shared: &Shared) {
         let limits = &shared.limits;
         if !limits.shares_much() {
@@ -68,7 +68,7 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Subtracts memory freed since the last measurement by clients reading their replies or by connections closing.
+    /// Subtracts the memory freed since the last measurement as clients read their replies or connections closed.
     /// Otherwise, the server would keep closing connections until the next measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();

@@ -13,10 +13,10 @@ use crate::java_text::Address;
 use crate::shared::Shared;
 use crate::stats::ConnStats;
 
-/// Number of connections copied each time the list of connections is locked.
+/// Number of connections copied each time the connection list is locked.
 const PAGE: usize = 512;
 
-/// Level of detail in the description of a connection.
+/// How much detail to show for a connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     /// The short form, for `stat`.
@@ -59,8 +59,8 @@ pub(super) fn for_each_neighbour(shared: &Shared, asker: &Conn, mut visit: impl 
     });
 }
 
-/// Calls `visit` for each connection. Copies a limited number of connections at a time, so that their list is never
-/// locked for long.
+/// Calls `visit` for each connection. Copies connections in batches, so that the connection list is never locked for
+/// long.
 pub(crate) fn for_each(shared: &Shared, mut visit: impl FnMut(&Arc<Conn>)) {
     let mut page: Vec<(ConnId, Arc<Conn>)> = Vec::with_capacity(PAGE);
     loop {
@@ -179,7 +179,7 @@ mod tests {
 
     const AUTH: i32 = 100;
 
-    /// Programs that read `cons`, such as `FLWCons` of go-zookeeper, need all fields.
+    /// Programs that parse `cons` output, such as go-zookeeper's `FLWCons`, need every field.
     #[test]
     fn new_and_resumed_sessions_have_all_fields_before_the_first_request() {
         let dir = tempfile::tempdir().unwrap();
@@ -211,7 +211,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut client = Client::new(server.client_address(), 30_000);
-        // The reply to the handshake may reach the client before the node thread has finished its step and counted it.
+        // The handshake reply may reach the client before the node thread has finished its step and counted the reply.
         until("the handshake is counted", || server.shared.stats.sent.get() == 1);
         let packet = |scheme| [&[0; 4][..], &string(scheme), &buffer(b"me:secret")].concat();
         let conn = server.shared.conns.lock().values().next().unwrap().clone();

@@ -41,7 +41,7 @@ impl Sessions {
     }
 }
 
-/// Selects either the global or the local sessions of this server's node.
+/// Selects either the global or the local sessions from this server's node.
 type SelectSessions = fn(&ServerNode) -> &SessionTracker;
 
 async fn sessions(shared: &Shared, select: SelectSessions) -> Option<Handles> {
@@ -125,8 +125,8 @@ pub(crate) fn owners(shared: &Shared) -> Vec<SessionId> {
     owners
 }
 
-/// Calls `visit` for the path of each ephemeral node that belongs to a session. Reads a limited number of paths each
-/// time the tree is locked.
+/// Calls `visit` with the path of each ephemeral node that a session owns. Reads the paths in batches, locking the tree
+/// once per batch.
 pub(crate) fn each_ephemeral(shared: &Shared, session: SessionId, mut visit: impl FnMut(String)) {
     let mut from = Some(0);
     while let Some(position) = from {
@@ -169,7 +169,7 @@ fn dump_connections(shared: &Shared, asker: &Conn, now: Now, out: &mut String) {
     });
 }
 
-/// Sessions or connections, grouped by the time at which they expire.
+/// Sessions or connections, grouped by expiry time.
 struct Sets<T>(BTreeMap<Millis, Vec<T>>);
 
 impl<T> Default for Sets<T> {

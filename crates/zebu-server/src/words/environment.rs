@@ -1,4 +1,4 @@
-//! Answers `envi` with properties of the process and the machine.
+//! Answers `envi` with process and machine properties.
 //!
 //! Source: `org.apache.zookeeper.Environment`. The keys and their order are the same. Keys that make sense only for a
 //! JVM have the value `<NA>`, which Java writes for unknown values.
@@ -21,7 +21,7 @@ pub(super) fn environment() -> String {
         })
 }
 
-/// Returns the names and values that `envi` shows: properties of the process and of the machine.
+/// Returns the process and machine properties that `envi` shows, as name-value pairs.
 pub(crate) fn values() -> [(&'static str, String); 18] {
     let variable = |name: &str| std::env::var(name).unwrap_or_else(|_| NOTHING.into());
     let path = |path: PathBuf| path.display().to_string();
@@ -71,7 +71,7 @@ impl Memory {
     }
 }
 
-/// Returns the value of a line like `key: 123 kB` in megabytes, for example `0MB`.
+/// Converts the value in a line like `key: 123 kB` to megabytes, for example `0MB`.
 fn megabytes(lines: &str, key: &str) -> String {
     let kilobytes = lines
         .lines()
@@ -80,7 +80,7 @@ fn megabytes(lines: &str, key: &str) -> String {
     kilobytes.map_or_else(|| NOTHING.into(), |kilobytes| format!("{}MB", kilobytes / 1024))
 }
 
-/// Returns the host name of this machine.
+/// Returns this machine's host name.
 pub(crate) fn host_name() -> String {
     kernel("hostname")
 }

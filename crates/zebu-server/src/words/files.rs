@@ -1,4 +1,4 @@
-//! Answers `conf` with the configuration of the server, and `dirs` with the sizes of its files.
+//! Answers `conf` with the server's configuration and `dirs` with its file sizes.
 
 use std::fmt::Write;
 use std::num::NonZeroU32;
@@ -8,13 +8,13 @@ use zebu_proto::quorum::MemberAddress;
 
 use crate::shared::Shared;
 
-/// Answers `dirs` with the sizes of the data directories. Source: `DirsCommand`.
+/// Answers `dirs` with the data directory sizes. Source: `DirsCommand`.
 pub(super) fn sizes(shared: &Shared) -> String {
     let [data, log] = directory_sizes(shared);
     format!("datadir_size: {data}\nlogdir_size: {log}\n")
 }
 
-/// Returns the total sizes of the snapshots and of the transaction log, in bytes.
+/// Returns the total snapshot size and the total transaction log size, in bytes.
 pub(crate) fn directory_sizes(shared: &Shared) -> [u64; 2] {
     directories(shared).map(|directory| directory_bytes(&directory))
 }
@@ -74,7 +74,7 @@ pub(super) fn configuration(shared: &Shared) -> String {
     out
 }
 
-/// Returns the directories of the snapshots and of the transaction log.
+/// Returns the snapshot directory and the transaction log directory.
 pub(crate) fn directories(shared: &Shared) -> [std::path::PathBuf; 2] {
     let config = &shared.config;
     [&config.data_dir, &config.data_log_dir].map(|directory| {

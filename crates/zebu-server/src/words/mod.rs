@@ -60,12 +60,12 @@ pub(crate) enum Word {
     Wchc,
     Wchp,
     Wchs,
-    /// The bytes that telnet sends when its user presses Ctrl-C.
+    /// The bytes telnet sends when the user presses Ctrl-C.
     TelnetClose,
 }
 
 impl Word {
-    /// Returns the four-letter word that consists of these bytes.
+    /// Returns the four-letter word that these bytes spell.
     pub(crate) const fn from_bytes(bytes: [u8; 4]) -> Option<Self> {
         Some(match &bytes {
             b"conf" => Self::Conf,
@@ -143,9 +143,9 @@ impl Word {
     }
 }
 
-/// Maximum size of the chunks in which a reply is copied to the connection's outbox.
+/// Maximum chunk size for copying a reply to the connection's outbox.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long the server waits for a client that does not read the reply. Connections without a session are also closed
+/// How long the server waits for a client that is not reading its reply. Connections without a session are also closed
 /// after `nio.sessionlessCnxnTimeout`.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -199,7 +199,7 @@ fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Optio
     is_refused.then(|| "This ZooKeeper instance is not currently serving requests\n".into())
 }
 
-/// Returns the reply of a server that is still loading its data, or `None` if there is no reply.
+/// Returns the reply to send while the server is still loading its data, or `None` if there is no reply.
 pub(crate) fn answer_while_loading(word: Word, allowed: &FourLetterWords) -> Option<String> {
     refusal(word, allowed, false).or_else(|| match word {
         Word::Ruok => Some("imok".into()),
@@ -289,8 +289,8 @@ pub(crate) async fn wait_for_turn(turns: &Arc<Semaphore>) -> Option<OwnedSemapho
     turns.clone().acquire_owned().await.ok()
 }
 
-/// Runs `gather` on another thread. Other four-letter words of the same kind wait until it has finished, even if the
-/// client closes its connection earlier.
+/// Runs `gather` on another thread. Other four-letter words of the same kind wait for it to finish, even if the client
+/// disconnects first.
 pub(crate) async fn on_another_thread<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     shared: &Arc<Shared>,
@@ -302,7 +302,7 @@ pub(crate) async fn on_another_thread<T: Send + 'static>(
         drop(turn);
         answer
     };
-    // If the runtime cannot start a thread, it panics. The server must survive this.
+    // The runtime panics if it cannot start a thread, and the server must survive that.
     let spawned = std::panic::catch_unwind(AssertUnwindSafe(|| tokio::task::spawn_blocking(work)));
     let Ok(spawned) = spawned else {
         tracing::error!("cannot answer a four-letter word: the system refused to start another thread");

@@ -19,7 +19,7 @@ pub(super) fn server(shared: &Shared) -> String {
     out
 }
 
-/// Answers `stat`, which is `srvr` with an additional list of clients.
+/// Answers `stat`, which is `srvr` plus a client list.
 pub(super) fn with_clients(shared: &Shared, asker: &Arc<Conn>) -> String {
     let mut out = String::new();
     head(shared, &mut out);
@@ -77,7 +77,7 @@ pub(crate) fn reset(shared: &Shared) -> String {
     "Server stats reset.\n".into()
 }
 
-/// Answers `hash` with recent digests of the tree, each with the zxid of its transaction. Source: `DigestCommand`.
+/// Answers `hash` with recent tree digests, each with its transaction's zxid. Source: `DigestCommand`.
 pub(super) fn digests(shared: &Shared) -> String {
     let digests: Vec<_> = shared.replica.read().tree().digest_log().collect();
     digests.into_iter().fold(String::new(), |mut out, (zxid, digest)| {
@@ -102,8 +102,7 @@ mod tests {
     use super::*;
     use crate::{Config, Server};
 
-    /// `zebu status` compares the epochs of the servers, so a new leader must report its epoch before the first
-    /// transaction.
+    /// `zebu status` compares the servers' epochs, so a new leader must report its epoch before the first transaction.
     #[test]
     fn a_leader_reports_its_epoch_before_the_first_transaction() {
         let dir = tempfile::tempdir().unwrap();

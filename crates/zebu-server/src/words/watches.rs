@@ -1,4 +1,4 @@
-//! Answers `wchs`, `wchc` and `wchp` with the watches. As in Java ZooKeeper, the lists contain only data watches.
+//! Answers the watch commands `wchs`, `wchc` and `wchp`. As in Java ZooKeeper, only data watches are listed.
 //!
 //! Source: `WatchCommand`, `WatchManager.dumpWatches`.
 
@@ -14,7 +14,7 @@ use crate::shared::Shared;
 /// Number of watches copied each time the watch table is locked. A full page takes about 100 µs.
 const PAGE: usize = 2048;
 
-/// Answers `wchs` with the total numbers of watches, connections and paths.
+/// Answers `wchs` with the total watch, connection and path counts.
 pub(super) fn summary(shared: &Shared) -> String {
     let totals = shared.watches.0.lock().totals();
     format!(
@@ -23,7 +23,7 @@ pub(super) fn summary(shared: &Shared) -> String {
     )
 }
 
-/// Answers `wchc` with the watched paths of each session.
+/// Answers `wchc` with each session's watched paths.
 pub(super) fn by_session(shared: &Shared) -> String {
     let mut out = String::new();
     for (session, paths) in paths_of_sessions(shared) {
@@ -49,7 +49,7 @@ pub(super) fn by_path(shared: &Shared) -> String {
     out
 }
 
-/// Returns the watched paths of each session.
+/// Returns each session's watched paths.
 pub(crate) fn paths_of_sessions(shared: &Shared) -> BTreeMap<SessionId, BTreeSet<Arc<str>>> {
     let mut sessions: BTreeMap<SessionId, BTreeSet<Arc<str>>> = BTreeMap::new();
     for_each(shared, |session, path| {

@@ -1,4 +1,4 @@
-//! Tools shared by all attacks.
+//! Helpers shared by all attacks.
 
 use std::future::Future;
 use std::io;
@@ -26,7 +26,7 @@ const CONNECTING_MAX: usize = 200;
 const ROUNDS: u64 = 200;
 /// Size of the attackers' receive buffers. They are small, so that most unread replies stay in the server's memory.
 const RECEIVE_BUFFER_BYTES: u32 = 4096;
-/// Time limit for an attack. It is far above the usual duration, and only stops a test that hangs.
+/// Time limit for an attack. It is far longer than an attack normally takes, and exists only to stop a hung test.
 const TIME_LIMIT: Duration = Duration::from_secs(240);
 
 /// State shared by the attackers.
@@ -82,15 +82,15 @@ impl Attack {
         drop(everybody.expect("the stage has a sender"));
         let mut rounds = self.rounds.clone();
         let enough = *rounds.borrow() + ROUNDS;
-        // If the well-behaved client stops early, the channel closes. Ignore this here, because another part of the
+        // If the well-behaved client stops early, the channel closes. Ignore that error, because another part of the
         // test reports it.
         let _ = rounds.wait_for(|rounds| *rounds >= enough).await;
     }
 }
 
-/// Runs an attack together with the well-behaved client, then checks the server.
+/// Runs an attack alongside the well-behaved client, then checks the server.
 ///
-/// `memory_max` limits the growth of the server's peak memory, in bytes.
+/// `memory_max` is how much the server's peak memory use may grow, in bytes.
 pub(crate) fn run<F, A>(memory_max: u64, attacker: A) -> Result<(), Failed>
 where
     A: Fn(Attack, usize) -> F + Clone + 'static,
@@ -144,8 +144,8 @@ where
     Ok(())
 }
 
-/// Returns the number of hostile connections: [`CONNECTIONS`], or fewer if the system allows too few open files. In
-/// that case, also prints a message.
+/// Returns the number of hostile connections: [`CONNECTIONS`], or fewer if the open-file limit is too low, in which
+/// case it also prints a message.
 pub(crate) fn connections() -> usize {
     let files = server::raise_file_limit();
     let possible = usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(CONNECTIONS);

@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::attack::{self, Attack};
 use crate::wire;
 
-/// Maximum growth of the server's memory. A connection without a session needs only a socket, a task and a small
+/// How much the server's memory may grow. A connection without a session needs only a socket, a task and a small
 /// buffer.
 const MEMORY_MAX: u64 = 200 << 20;
 /// Number of connections that each attacker opens, one after another.

@@ -1,4 +1,4 @@
-//! Measures the memory that idle sessions need.
+//! Measures the memory used by idle sessions.
 
 use std::io;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::attack::{self, Attack};
 use crate::server::Target;
 use crate::wire;
 
-/// Maximum amount of server memory per idle session, in bytes.
+/// Maximum server memory per idle session, in bytes.
 const SESSION_BYTES_MAX: u64 = 2048;
 /// Number of sessions opened before the measurement, so that one-time allocations do not count.
 const WARM_UP: usize = 500;

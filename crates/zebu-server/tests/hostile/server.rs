@@ -1,4 +1,4 @@
-//! Runs the attacked server in its own process.
+//! Runs the server under attack in its own process.
 
 use std::env;
 use std::fs;
@@ -11,13 +11,13 @@ use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
 use tempfile::TempDir;
 use zebu_server::{Config, Server};
 
-/// Environment variable with the server's data directory. If it is set, this program runs as the server.
+/// Environment variable that holds the server's data directory. If it is set, this program runs as the server.
 pub(crate) const DIR_VARIABLE: &str = "ZEBU_HOSTILE_DATA_DIR";
 
-/// Optional environment variable with the maximum number of files that the server may open.
+/// Optional environment variable that sets the server's open-file limit.
 pub(crate) const FILES_VARIABLE: &str = "ZEBU_HOSTILE_FILES";
 
-/// Maximum size of the server's address space, far above what any attack should cause.
+/// Limit on the server's address space, far above what any attack should make it use.
 const ADDRESS_SPACE_MAX: u64 = 8 << 30;
 
 /// Runs a server until standard input closes, as it does when the parent process exits.
@@ -29,14 +29,13 @@ pub(crate) fn serve(dir: &Path) -> ExitCode {
             raise_file_limit();
         }
     }
-    // Limit the address space: if the server's memory grows without bound, only the server should fail, and not the
-    // whole machine.
+    // Limit the address space so that unbounded memory growth takes down only the server, not the whole machine.
     rlimit::setrlimit(rlimit::Resource::AS, ADDRESS_SPACE_MAX, ADDRESS_SPACE_MAX).expect("a lower limit");
     let mut config = Config::for_test(dir);
     // Keep connections without a session open for a long time, because some attackers stay silent for a while.
     config.limits.sessionless_cnxn_timeout_ms = 60_000;
     if files.is_some() {
-        // Make each write need a new log file, to show whether the server can still open files.
+        // Force a new log file for every write, to test whether the server can still open files.
         config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1);
         config.storage.pre_alloc_bytes = None;
     }
@@ -59,7 +58,7 @@ pub(crate) fn serve(dir: &Path) -> ExitCode {
     }
 }
 
-/// Raises this process's limit on open files as far as possible, and returns the new limit.
+/// Raises this process's open-file limit as far as possible, and returns the new limit.
 pub(crate) fn raise_file_limit() -> u64 {
     rlimit::increase_nofile_limit(u64::MAX).expect("a limit that can be read")
 }
@@ -72,7 +71,7 @@ pub(crate) struct Target {
     _dir: TempDir,
 }
 
-/// Resident memory of a process, in bytes.
+/// A process's resident memory, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Memory {
     /// Current value.
@@ -114,7 +113,7 @@ impl Target {
         self.address
     }
 
-    /// Reads the current and the peak resident memory from `/proc`.
+    /// Reads current and peak resident memory from `/proc`.
     pub(crate) fn memory(&self) -> Memory {
         let path = format!("/proc/{}/status", self.child.id());
         let status = fs::read_to_string(path).expect("a process that runs");

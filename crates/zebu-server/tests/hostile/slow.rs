@@ -8,9 +8,9 @@ use tokio::io::AsyncWriteExt;
 use crate::attack::{self, Attack};
 use crate::wire;
 
-/// Maximum growth of the server's memory. Each connection needs a socket, a task, and room for a partly received frame.
+/// How much the server's memory may grow. Each connection needs a socket, a task, and room for a partly received frame.
 const MEMORY_MAX: u64 = 250 << 20;
-/// Pause between two bytes. With this pause, ten thousand connections send about 50,000 packets per second.
+/// Delay between bytes. At this rate, 10,000 connections send about 50,000 packets per second.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Number of bytes that are sent slowly.
 const BYTES: usize = 30;
@@ -34,14 +34,14 @@ async fn trickle(attack: &Attack, number: usize) -> std::io::Result<()> {
             send_slowly(&mut stream, &wire::connect(10_000)).await?;
             attack.wait_for_all_with(&stream).await;
         }
-        // A first frame with the maximum length.
+        // A maximum-length first frame.
         1 => {
             let mut stream = attack.connect().await?;
             send_slowly(&mut stream, &[0, 0, 0x1f, 0xff]).await?;
             send_slowly(&mut stream, &[0; BYTES]).await?;
             attack.wait_for_all_with(&stream).await;
         }
-        // Create a session, then announce a request of one megabyte and send only a small part of it.
+        // Create a session, then announce a one-megabyte request but send only a small part of it.
         _ => {
             let mut stream = attack.connect_with_session().await?;
             stream.write_all(&[0, 0x0f, 0xff, 0xff]).await?;

@@ -11,7 +11,7 @@ pub(crate) fn frame(out: &mut Vec<u8>, payload: impl FnOnce(&mut Vec<u8>)) {
     jute::end_frame(out, start);
 }
 
-/// Returns the first frame of a connection, which requests a new session.
+/// Returns a connection's first frame, which requests a new session.
 pub(crate) fn connect(timeout_ms: i32) -> Vec<u8> {
     let mut out = Vec::new();
     let request = ConnectRequest {
@@ -69,7 +69,7 @@ pub(crate) fn add_watch(out: &mut Vec<u8>, xid: i32, path: &str) {
     });
 }
 
-/// Appends a request that reads the data of one node `count` times.
+/// Appends a request that reads one node's data `count` times.
 pub(crate) fn multi_read(out: &mut Vec<u8>, xid: i32, path: &str, count: usize) {
     let get = || MultiOp::GetData { path: path.into() };
     let multi = MultiRequest {

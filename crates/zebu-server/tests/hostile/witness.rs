@@ -13,12 +13,12 @@ use zebu_proto::jute::Reader;
 
 use crate::wire;
 
-/// Session timeout in milliseconds. It is short, so that the session expires if the server is blocked.
+/// Session timeout in milliseconds. Kept short so that the session expires if the server is blocked.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Time limit for a reply; any slower and the session would risk expiring. The limit is generous because thousands of
 /// attacker tasks share the machine with the server. An optimized build answers ten times faster.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
-/// Pause between two rounds of requests, so that this client itself causes little load.
+/// Pause between rounds of requests, so that this client adds little load of its own.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// Length of this client's node name, which appears in every watch event. With a short name, too many unread events
@@ -42,7 +42,7 @@ pub(crate) struct Witness {
     rounds: watch::Receiver<u64>,
 }
 
-/// Results of the well-behaved client.
+/// The well-behaved client's results.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Report {
     pub(crate) requests: u64,

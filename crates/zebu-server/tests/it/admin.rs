@@ -18,7 +18,7 @@ pub(crate) const SUPER: &str = "authorization: digest super:secret\r\n";
 /// `super:` followed by the hash of `super:secret`, as in the configuration.
 pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
-/// A response of the admin server.
+/// An admin server response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -54,7 +54,7 @@ pub(crate) fn start_with_port(configure: impl FnOnce(&mut Config)) -> (Running, 
     (running, address)
 }
 
-/// Sends a request without a body. `more` contains additional headers, each followed by a line break.
+/// Sends a request without a body. `more` contains extra headers, each followed by a line break.
 pub(crate) fn ask(address: SocketAddr, line: &str, more: &str) -> Answer {
     send(address, line, more, "")
 }
@@ -63,7 +63,7 @@ pub(crate) fn send(address: SocketAddr, line: &str, more: &str, content: impl As
     send_to(&address.to_string(), address, line, more, content.as_ref())
 }
 
-/// Sends a request with `host` as the name of the server in the `Host` header.
+/// Sends a request with its `Host` header set to `host`.
 fn send_to(host: &str, address: SocketAddr, line: &str, more: &str, content: &[u8]) -> Answer {
     let mut socket = connect(address);
     let head = format!("{line} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n{more}");
@@ -130,8 +130,8 @@ fn unknown_commands_and_other_methods_are_answered_as_by_java() {
     assert_eq!(get(address, "/other").status, 404);
 }
 
-/// The commands of Java ZooKeeper 3.9.5, with their aliases and the reply fields of a standalone server. Every reply
-/// also ends with the fields `command` and `error`. Commands with side effects are tested separately.
+/// Java ZooKeeper 3.9.5's admin commands, with their aliases and the fields in a standalone server's reply. Every reply
+/// also ends with the `command` and `error` fields. Commands with side effects are tested separately.
 const FIELDS: [(&[&str], &[&str]); 22] = [
     (
         &["configuration", "conf", "config"],
@@ -190,7 +190,7 @@ const FIELDS: [(&[&str], &[&str]); 22] = [
     (&["set_trace_mask?traceMask=7", "stmk?traceMask=7"], &["tracemask"]),
 ];
 
-/// Returns the field names of a JSON object, in their order.
+/// Returns a JSON object's field names, in order.
 fn names(body: &str) -> Vec<&str> {
     let lines = body
         .lines()

@@ -142,7 +142,7 @@ fn failed_start_is_logged() {
     with_audit_log(&mut config);
     let server = Server::start(config.clone()).unwrap();
     until("the start is in the file", || !events(dir.path()).is_empty());
-    // The data directory is in use.
+    // A second server cannot start, because the data directory is in use.
     assert!(Server::start(config).is_err());
     server.stop();
     assert_eq!(

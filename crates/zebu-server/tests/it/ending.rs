@@ -1,4 +1,4 @@
-//! Tests that no acknowledged write is lost when a server stops while clients write.
+//! Tests that no acknowledged write is lost when a server stops while clients are writing.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;

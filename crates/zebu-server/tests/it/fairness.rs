@@ -10,7 +10,7 @@ use crate::support::{Client, op, string, until};
 
 /// Number of requests that the flooding client sends in one write.
 const PIECE: usize = 10_000;
-/// Length of a reply with the error NoNode: its length prefix and its header.
+/// Length of a NoNode error reply: the length prefix plus the header.
 const REPLY_BYTES: u64 = 20;
 /// Number of requests that each of the other clients sends, one at a time.
 const ROUNDS: usize = 31;

@@ -1,4 +1,4 @@
-//! Tests limits on a single client and on all clients together.
+//! Tests per-client and server-wide limits.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -26,7 +26,7 @@ fn client(running: &Running) -> Option<Client> {
 
 const AUTH: i32 = 100;
 
-/// Returns the body of an auth packet for the scheme `digest`.
+/// Returns the body of an auth packet for the `digest` scheme.
 fn digest(user_and_password: &str) -> Vec<u8> {
     let mut body = 0i32.to_be_bytes().to_vec();
     body.extend(string("digest"));
@@ -189,7 +189,7 @@ fn pipelined_large_reads_after_a_write_are_answered() {
     }
 }
 
-/// The replies to these reads copy the list of children, which takes memory, so the node thread must not answer all the
+/// Each reply holds its own copy of the child list, which takes memory, so the node thread must not answer all the
 /// reads at once.
 #[test]
 fn pipelined_lists_after_a_write_are_answered() {
@@ -211,8 +211,8 @@ fn pipelined_lists_after_a_write_are_answered() {
     }
 }
 
-/// A multiRead must not be a way to multiply a reply's memory use. Node data is shared with the tree, so it does not
-/// count toward the limit. One long list of children is allowed, as with getChildren, but two exceed the limit.
+/// A multiRead must not let a client multiply a reply's memory use. Node data is shared with the tree, so it does not
+/// count toward the limit. One long child list is allowed, as with getChildren, but two exceed the limit.
 #[test]
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);
@@ -240,7 +240,7 @@ fn the_number_of_identities_of_a_client_is_limited() {
     let running = start(|_| {});
     let mut client = client(&running).unwrap();
     let refused = (0..100).find(|number| {
-        // Send every identity twice, to check that a repeated identity does not count again.
+        // Send every identity twice, to check that duplicates are counted only once.
         let auth = digest(&format!("{}:{}", "u".repeat(5000), number / 2));
         let xid = client.send(AUTH, &auth);
         let reply = client.reply().unwrap();

@@ -1,4 +1,4 @@
-//! Tests a running server from the point of view of its clients.
+//! Tests a running server from its clients' point of view.
 
 #![allow(clippy::unwrap_used, reason = "a test may")]
 

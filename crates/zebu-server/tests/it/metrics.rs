@@ -1,4 +1,4 @@
-//! Tests the metrics page for Prometheus.
+//! Tests the Prometheus metrics page.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -28,7 +28,7 @@ fn exporter(configure: impl FnOnce(&mut Config)) -> Running {
     })
 }
 
-/// Sends an HTTP request, and returns the headers and the body of the response.
+/// Sends an HTTP request, and returns the response headers and body.
 fn ask(address: SocketAddr, request: &str) -> (String, String) {
     let mut socket = TcpStream::connect(address).unwrap();
     let request = format!("{request}\r\nHost: localhost\r\nConnection: close\r\n\r\n");
@@ -48,7 +48,7 @@ impl Running {
     }
 }
 
-/// Checks that each sample follows the description of its metric, and that no metric is described twice.
+/// Checks that each sample comes after its metric's description, and that no metric is described twice.
 fn check_form(page: &str) {
     let mut described = BTreeSet::new();
     let mut name = "";

@@ -1,4 +1,4 @@
-//! Tests that each permission in an ACL allows only its own operation, for ids of every scheme.
+//! Tests that each ACL permission allows only its own operation, under every auth scheme.
 
 use zebu_server::Config;
 
@@ -11,9 +11,9 @@ const DELETE: i32 = 2;
 const SET_ACL: i32 = 7;
 const NO_AUTH: i32 = -102;
 
-/// All permissions, in the order of their bits: read, write, create, delete, admin.
+/// All permissions, in bit order: read, write, create, delete, admin.
 const PERMISSIONS: [i32; 5] = [1, 2, 4, 8, 16];
-/// Users and the SHA-1 hashes of `alice:secret` and `super:root`, in the form used by `digest` ACLs.
+/// User names with the SHA-1 hashes of `alice:secret` and `super:root`, in the form used by `digest` ACLs.
 const ALICE: &str = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
 const SUPER: &str = "super:zUZ0bpqYS7FucDXsnUgxOWTto1s=";
 
@@ -44,8 +44,8 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// For each permission, creates a node below `folder` and grants this permission to the given id only. Returns which
-/// operations `client` can perform on each node. The client `anybody` creates the nodes.
+/// For each permission, uses the client `anybody` to create a node under `folder` that grants the permission to the
+/// given id only. Returns which operations `client` can perform on each node.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
     PERMISSIONS.map(|permission| {
@@ -70,7 +70,7 @@ fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str
     })
 }
 
-/// Authenticates a client with the scheme `digest`.
+/// Authenticates a client using the `digest` scheme.
 fn prove(client: &mut Client, user_and_password: &str) {
     let body = [
         0i32.to_be_bytes().to_vec(),

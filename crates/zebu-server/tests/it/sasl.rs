@@ -1,5 +1,5 @@
-//! Tests SASL authentication of clients: replies, identities and refusals. Error codes, null buffers and closed
-//! connections are the same as in Java ZooKeeper 3.9.5.
+//! Tests SASL client authentication: replies, identities and refusals. Error codes, null buffers and connection closes
+//! match Java ZooKeeper 3.9.5.
 
 use zebu_sasl::{ClientLogin, ClientStep, Mechanism, Service};
 use zebu_server::Config;
@@ -22,7 +22,7 @@ Server {
 };
 "#;
 
-/// Starts a server that has users with passwords and accepts the scheme `sasl` in ACLs.
+/// Starts a server that has users with passwords and accepts the `sasl` scheme in ACLs.
 fn with_users(configure: impl FnOnce(&mut Config)) -> Running {
     start(|config| {
         with_file_of_users(config);
@@ -69,7 +69,7 @@ fn log_in_by(mechanism: Mechanism, client: &mut Client, user: &str, password: &s
     }
 }
 
-/// Returns the encoded list of a client's identities, each with scheme and name.
+/// Returns a client's identities as an encoded list of scheme and name pairs.
 fn who_am_i(client: &mut Client) -> Vec<u8> {
     client.call(op::WHO_AM_I, b"").body
 }

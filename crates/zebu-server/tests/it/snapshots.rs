@@ -19,7 +19,7 @@ const ROUNDS: usize = 6;
 
 fn configure(config: &mut Config) {
     config.storage.snap_count = 500;
-    // Use small log files, because filling files of the usual size with zeros takes a long time.
+    // Use small log files, because zero-filling files of the usual size is slow.
     config.storage.pre_alloc_bytes = NonZeroU64::new(1 << 16);
 }
 

@@ -17,7 +17,7 @@ use crate::support::certificates::{Authority, Issued};
 use crate::support::{self, Client, buffer, connect, op, path, read_all, set_data, string, until};
 use crate::{Running, start};
 
-/// A proxy that adds TLS to the connections of plain-text clients. Accepts no new connections after it is dropped.
+/// A proxy that wraps plain-text client connections in TLS. Stops accepting connections when dropped.
 pub(crate) struct Tunnel {
     pub(crate) address: SocketAddr,
     _end: oneshot::Sender<()>,
@@ -69,7 +69,7 @@ async fn forward(mut plain: tokio::net::TcpStream, server: SocketAddr, context: 
     }
 }
 
-/// A server with a plain and a secure port, and the authority that the server trusts.
+/// A server with a plain port and a secure port, plus the certificate authority it trusts.
 pub(crate) struct Secured {
     pub(crate) running: Running,
     authority: Authority,
@@ -111,7 +111,7 @@ impl Secured {
     }
 }
 
-/// Returns the request for a new session.
+/// Returns a connect request for a new session.
 fn connect_request() -> Vec<u8> {
     let mut request = vec![0; 12];
     request.extend(30_000i32.to_be_bytes());
@@ -178,7 +178,7 @@ fn old_and_new_versions_of_tls_are_served() {
     }
 }
 
-/// Returns the body of a create request for a node that only the owner of a certificate may read.
+/// Returns the body of a create request for a node that only the certificate's owner may read.
 fn create_for(path: &str, subject: &str) -> Vec<u8> {
     let mut body = string(path);
     body.extend(buffer(b"secret"));
@@ -281,14 +281,14 @@ fn clients_on_the_wrong_port_are_refused_and_others_are_served() {
     server.assert_serves();
 }
 
-/// Reads until the server closes the connection. Returns whether the server sent at most an alert.
+/// Reads until the server closes the connection. Returns whether the server sent nothing, or only a TLS alert.
 fn ends(socket: &mut std::net::TcpStream) -> bool {
     let mut received = Vec::new();
     let has_ended = match std::io::Read::read_to_end(socket, &mut received) {
         Ok(_) => true,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,
     };
-    // 0x15 is the record type of an alert.
+    // 0x15 is the TLS alert record type.
     has_ended && received.first().is_none_or(|&first| first == 0x15)
 }
 
@@ -365,8 +365,8 @@ fn slow_reader_receives_large_replies_whole_and_in_order() {
     client.create("/large", &data, 0);
     let body = path("/large");
     let xids = client.send_together(&vec![(op::GET_DATA, &body[..]); READS]);
-    // 36 MB of replies do not fit into the buffers between server and client, so the server has to wait until this
-    // client reads.
+    // 36 MB of replies is more than the buffers between server and client can hold, so the server has to wait for this
+    // client to read.
     let mut other = server.tunnel("bob").client();
     other.create("/small", b"", 0);
     for xid in xids {

@@ -149,7 +149,7 @@ fn mntr_has_the_keys_of_java() {
     for line in answer.lines() {
         let (key, value) = line.split_once('\t').unwrap();
         assert!(seen.insert(key), "{key} is repeated");
-        // The recorded reply does not contain statistics by top-level node.
+        // The recorded reply has no statistics for individual top-level nodes.
         if key.ends_with("_per_namespace") {
             continue;
         }
@@ -290,7 +290,7 @@ fn missed_events_are_counted() {
     let growth = |key: &str| after[key] - before[key];
     // The reply to the client and the reply to the second four-letter word are packets too.
     assert_eq!(growth("zk_packets_sent"), i64::from(MISSED) + 2);
-    // Header, type, state and path.
+    // Each event consists of a header, type, state and path.
     assert_eq!(growth("zk_watch_bytes"), i64::from(MISSED) * (16 + 8 + 4 + 12));
     assert_eq!(after["zk_max_client_response_size"], 16);
 }
@@ -421,7 +421,7 @@ fn a_long_unread_reply_does_not_delay_other_words() {
         client.send(op::EXISTS, &watch(&format!("/{number:04}{long}")));
         assert_eq!(client.reply().unwrap().err, -101);
     }
-    // This reply is 8 MB long, so it does not fit into the socket buffers while the client does not read.
+    // This 8 MB reply is too large for the socket buffers as long as the client is not reading.
     let mut lazy = support::connect(running.address);
     lazy.write_all(b"wchc").unwrap();
     for name in ["ruok", "srvr", "mntr", "stat", "cons"] {

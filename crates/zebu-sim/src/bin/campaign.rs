@@ -85,7 +85,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // Print nothing: the violation already contains the message of a failed assertion.
+    // Print nothing: the violation already includes the failed assertion's message.
     panic::set_hook(Box::new(|_| {}));
     let plans: Vec<(&str, Plan)> = Plan::ALL
         .into_iter()
@@ -111,7 +111,7 @@ fn main() -> ExitCode {
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Simulates all seeds of one plan on all cores. Returns whether all of them passed.
+/// Simulates every seed for one plan, using all cores. Returns whether they all passed.
 fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
     let (next, end) = (AtomicU64::new(options.from), options.from + options.seeds);
     let total = Mutex::new((Report::default(), Vec::<(u64, Violation)>::new()));

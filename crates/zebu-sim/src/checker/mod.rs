@@ -1,5 +1,5 @@
-//! Checks the invariants of the ensemble. Unlike a server, the checker knows everything: all proposals and the leaders
-//! that made them, the committed history, and the replies to clients.
+//! Checks the ensemble's invariants. Unlike a server, the checker sees everything: all proposals and the leaders that
+//! made them, the committed history, and the replies to clients.
 
 mod durable;
 mod reference;
@@ -25,7 +25,7 @@ pub(crate) struct Checker {
     reference: Reference,
     /// Writes that were acknowledged to clients.
     acknowledged: BTreeSet<Zxid>,
-    /// Data of the writes that were refused because a disk was nearly full. No two writes have the same data.
+    /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
     /// Writes whose clients reconnected before getting a reply, keyed by the data written. The value is the zxid of the
     /// next state the client saw, and the epoch of the server that sent that state.
@@ -71,7 +71,7 @@ impl Checker {
         self.leaders.last_key_value().map(|(epoch, _)| *epoch)
     }
 
-    /// Returns whether the leader of an epoch has been established.
+    /// Returns whether an epoch's leader has been established.
     pub(crate) fn knows_leader_of(&self, epoch: Epoch) -> bool {
         self.leaders.contains_key(&epoch)
     }
@@ -87,9 +87,9 @@ impl Checker {
         self.reference.tree().node(path).is_none()
     }
 
-    // Events on servers.
+    // Server events.
 
-    /// Checks that each transaction is proposed only once, in order, and by the leader of its epoch (I4).
+    /// Checks that each transaction is proposed only once, in order, and by its epoch's leader (I4).
     pub(crate) fn proposed(&mut self, zxid: Zxid, txn: Bytes, by: Sid) -> Verdict {
         if self.leaders.get(&zxid.epoch()) != Some(&by) {
             return Err(format!("{zxid} is proposed by {by}, who does not lead that epoch"));
@@ -117,9 +117,9 @@ impl Checker {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // A paused leader may only learn that a quorum accepted its history after that quorum has moved on to a newer
-        // leader. No server will follow the paused leader, so its history may lack transactions, but only from later
-        // epochs.
+        // A paused leader may not learn that a quorum accepted its history until that quorum has moved on to a newer
+        // leader. No server will follow the paused leader, so its history may be missing transactions, but only ones
+        // from later epochs.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -313,7 +313,7 @@ impl Checker {
     }
 
     /// Checks that a read returns the node as of the zxid in the reply header. Compares the transaction that set the
-    /// data and, if the read asked for it, the data itself.
+    /// data, and also the data itself if the read requested it.
     pub(crate) fn read_answered(&self, path: &str, zxid: Zxid, found: Option<&(Option<Vec<u8>>, Zxid)>) -> Verdict {
         if zxid > self.state().0 {
             return Err(format!("a read shows the state of {zxid}, which is not committed"));
@@ -332,8 +332,8 @@ impl Checker {
         Err(format!("{path} at {zxid} is read as {found:x?}, and was {expected:x?}"))
     }
 
-    /// Checks that an event reports the first change to a node after its watch was set. `since` is the zxid of the
-    /// state in which the watch was set.
+    /// Checks that an event reports the first change to a node after its watch was set. `since` is the zxid at which
+    /// the watch was set.
     pub(crate) fn event(&self, path: &str, since: Zxid, zxid: Zxid) -> Verdict {
         match self.reference.first_change(path, since) {
             Some(changed) if zxid == Zxid(-1) || zxid == changed => Ok(()),
@@ -414,7 +414,7 @@ mod tests {
     }
 
     /// Regression test: the checker wrongly reported a violation when a leader learned late that a quorum had stored
-    /// the leader's history. Found by a campaign with the plan `seven` and seed 84443.
+    /// its history. Found by a campaign with plan `seven` and seed 84443.
     #[test]
     fn a_leader_may_hear_late_that_a_quorum_has_its_history() {
         let (old, late, new) = (Sid(1), Sid(2), Sid(3));

@@ -16,12 +16,13 @@ pub(crate) const OPERATOR: SessionId = SessionId(0x7e00_0000_0000_0001);
 pub(super) struct Reference {
     tree: Tree,
     records: BTreeMap<Zxid, Record>,
-    /// The versions of each node, keyed by path. Every transaction that changes the node adds a version.
+    /// Each node's versions, keyed by path. Every transaction that changes a node adds a version.
     versions: BTreeMap<String, Vec<Version>>,
     pub(super) sessions: Sessions,
 }
 
-/// A node after a transaction: its data and the transaction that set the data. `None` if the node does not exist.
+/// A node's state after a transaction: its data and the transaction that set the data, or `None` if the node does not
+/// exist.
 type Version = (Zxid, Option<(Vec<u8>, Zxid)>);
 
 /// The result of a transaction.
@@ -34,7 +35,7 @@ pub(super) struct Record {
     pub(super) err: Option<i32>,
     /// The path of the created node.
     pub(super) created: Option<String>,
-    /// The data that was written. All elements of a multi write the same data.
+    /// The data that was written. All operations in a multi write the same data.
     pub(super) data: Option<Vec<u8>>,
 }
 

@@ -1,6 +1,6 @@
-//! Checks sessions and their nodes (I8). An ephemeral node exists from its creation until the transaction that closes
-//! its session is committed, unless the node is deleted earlier. Each request in a session takes effect only once, and
-//! in order. The names of sequential nodes are unique.
+//! Checks sessions and their nodes (I8). An ephemeral node exists from its creation until its session's close is
+//! committed, unless it is deleted earlier. A session's requests take effect in order, and only once each. Sequential
+//! node names are unique.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,13 @@ use zebu_tree::{Change, Tree};
 
 use super::Verdict;
 
-/// All sessions of the committed history.
+/// All sessions in the committed history.
 #[derive(Default)]
 pub(crate) struct Sessions {
     open: BTreeSet<SessionId>,
     /// For each closed session, the transaction that closed it and the commit time.
     closed: BTreeMap<SessionId, (u64, Zxid)>,
-    /// The client of each session, and whether the client restarts its xids on each connection.
+    /// Each session's client, and whether that client restarts its xids on each connection.
     clients: BTreeMap<SessionId, (usize, bool)>,
     ephemerals: BTreeMap<String, SessionId>,
     /// For each session, the last request that took effect.
@@ -64,7 +64,7 @@ impl Sessions {
                 }
             }
             Txn::Error { .. } => {}
-            // A multi with an error has no effect.
+            // A failed multi has no effect.
             Txn::Multi(ops) if ops.iter().any(|op| matches!(op, Txn::Error { .. })) => {}
             _ => self.in_order(session, header.cxid, zxid)?,
         }
@@ -166,9 +166,9 @@ pub(crate) struct Given {
     /// Whether the client restarts its xids on each connection.
     pub(crate) counts_anew: bool,
     pub(crate) is_new: bool,
-    /// Time at which the handshake started.
+    /// When the handshake started.
     pub(crate) since: u64,
-    /// The epoch in which the server serves clients.
+    /// The epoch in which the server is serving clients.
     pub(crate) epoch: Option<Epoch>,
     /// Whether this may be a local session, which exists on only one server.
     pub(crate) may_be_local: bool,

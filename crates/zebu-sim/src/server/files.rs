@@ -16,8 +16,8 @@ use zebu_zab::RecentHistory;
 
 use crate::Random;
 
-/// Number of transactions that a server keeps in memory for learners. The number is small, so that all kinds of
-/// synchronization occur.
+/// Number of transactions that a server keeps in memory for learners. Kept small so that every kind of synchronization
+/// occurs.
 const RECENT_COUNT: usize = 8;
 
 /// A serialized tree.
@@ -28,7 +28,7 @@ pub(crate) struct Dump {
     pub(crate) bytes: Bytes,
 }
 
-/// The result of an operation on the store.
+/// The result of a store operation.
 pub(crate) type Stored<T> = Result<T, StoreError>;
 
 /// Returns a hash of a tree, including the sessions, which the tree's own digest omits. Barring rare collisions,

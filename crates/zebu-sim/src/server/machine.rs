@@ -1,8 +1,8 @@
-//! The environment of a simulated member: its disk, its clients, and its connections to other servers.
+//! A simulated member's environment: its disk, its clients, and its connections to other servers.
 //!
-//! The machine executes the decisions of [`Member`](zebu_member::Member), and makes no protocol decisions itself. Disk
-//! operations take virtual time. Everything that affects other servers is recorded as a [`Step`], which the simulated
-//! world then carries out.
+//! The machine carries out [`Member`](zebu_member::Member)'s decisions and makes no protocol decisions of its own. Disk
+//! operations take virtual time. Anything that affects other servers is recorded as a [`Step`], which the simulated
+//! world then executes.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +27,7 @@ use crate::faulty::Wrong;
 use crate::socket::{Outbox, Socket, Watches};
 use crate::{Bug, Random};
 
-/// Maximum length of a notification, in bytes. This is enough for the configuration of an ensemble with five members.
+/// Maximum notification length, in bytes. This is enough for a five-member ensemble configuration.
 const NOTIFICATION_BYTES: usize = 512;
 /// Chunk size for reading a tree, in bytes.
 const PIECE_BYTES: usize = 2000;
@@ -53,18 +53,18 @@ impl Kept {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conditions {
     pub(crate) now: Now,
-    /// Whether the phase of random faults is over.
+    /// Whether the random-fault phase is over.
     pub(crate) is_healed: bool,
     /// How much longer the disk stays stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
     /// Whether the disk has room for more client writes. The log can grow in either case.
     pub(crate) has_room: bool,
-    /// Number of steps into saving an ensemble configuration at which the power fails. `None` if no power failure is
-    /// planned.
+    /// How many steps of saving an ensemble configuration complete before the power fails. `None` if no power failure
+    /// is planned.
     pub(crate) crash_in: Option<u64>,
 }
 
-/// The reason why a machine cannot continue.
+/// Why a machine cannot continue.
 #[derive(Debug)]
 pub(crate) enum Stop {
     Disk(StoreError),
@@ -89,7 +89,7 @@ pub(crate) struct Machine {
     pub(crate) kept: Rc<RefCell<Kept>>,
     pub(crate) random: Random,
     pub(crate) conditions: Conditions,
-    /// Duration of the current call so far, in virtual milliseconds.
+    /// Time spent so far in the current call into the member, in virtual milliseconds.
     pub(crate) busy_ms: u64,
     /// Actions that affect other servers, clients or the checker, each with the value of `busy_ms` when the action was
     /// queued.
@@ -110,11 +110,11 @@ pub(crate) struct Machine {
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) role: MemberRole,
-    /// The epoch of the established leader. Set while this server serves clients.
+    /// The established leader's epoch. Set while this server is serving clients.
     pub(crate) serving: Option<Epoch>,
     /// The port that is open for learners, if any.
     pub(crate) port: Option<LearnerPort>,
-    /// The number of the connection to the leader.
+    /// The number that identifies this server's connection to the leader.
     pub(crate) connection: u64,
     transfers: BTreeMap<LearnerId, Transfer>,
     receiving: BTreeSet<LearnerId>,
@@ -129,7 +129,7 @@ pub(crate) struct Machine {
     pub(crate) is_interrupted: bool,
     /// Whether some transactions may exist only in memory.
     pub(crate) may_skip_log: bool,
-    /// Whether this server acknowledges each transaction of a history before acknowledging the history as a whole.
+    /// Whether this server acknowledges each transaction in a history before acknowledging the history as a whole.
     pub(crate) acknowledges_early: bool,
     /// The injected fault, if any. Its state is in `wrong`.
     pub(crate) bug: Option<Bug>,
@@ -181,7 +181,7 @@ impl Machine {
         }
     }
 
-    /// Starts a call of the member.
+    /// Begins a call into the member.
     pub(crate) const fn enter(&mut self, conditions: Conditions) {
         self.conditions = conditions;
         self.busy_ms = 0;
@@ -201,7 +201,7 @@ impl Machine {
         self.steps.push((self.busy_ms, step));
     }
 
-    /// Extends the current call by a random time of at most `ms_max`.
+    /// Extends the current call into the member by a random duration of up to `ms_max`.
     fn take_time(&mut self, ms_max: u64) {
         self.busy_ms += self.random.between(1, ms_max);
         self.outbox.now = Host::now(self).mono;
@@ -264,7 +264,7 @@ impl Machine {
         Ok(batch)
     }
 
-    /// Acknowledges each transaction of the history before the history as a whole, as followers do in some Java
+    /// Acknowledges each transaction in the history before the history as a whole, as followers do in some Java
     /// releases.
     fn acknowledge_one_by_one(&mut self, batch: &LogBatch) {
         if self.role != MemberRole::Looking || self.has_acked_history {
@@ -276,7 +276,7 @@ impl Machine {
         }
     }
 
-    /// Reads a part of the log for a learner.
+    /// Reads part of the log for a learner.
     pub(crate) fn log_part(&self, read: LogRead) -> Stored<Option<LogPart>> {
         let (after, until) = (read.after, read.until);
         if self.bug == Some(Bug::HoleInLogOnDisk) {
@@ -327,7 +327,7 @@ impl Machine {
 
     // Sending trees to learners.
 
-    /// Starts to send the current tree to a learner.
+    /// Starts sending the current tree to a learner.
     pub(crate) fn begin_transfer(&mut self, id: LearnerId) {
         let capture = self.replica.tree_mut().begin_capture();
         let mut bytes = Vec::new();
@@ -361,7 +361,7 @@ impl Machine {
         })
     }
 
-    /// Ends the transfer of a tree, and releases the captured state.
+    /// Ends a tree transfer and releases the captured state.
     pub(crate) fn end_transfer(&mut self, id: LearnerId) {
         if let Some(transfer) = self.transfers.remove(&id) {
             drop(self.replica.tree_mut().end_capture(&transfer.capture));
@@ -687,7 +687,7 @@ impl Outside for Machine {
 
 impl Machine {
     /// Records that this server has acknowledged a transaction. The transaction must be durable, so the server must
-    /// still have it at its next start.
+    /// still have it after a restart.
     fn note_ack(&mut self, zxid: Zxid) {
         let is_first = zxid.counter() == 0 && !std::mem::replace(&mut self.has_acked_history, true);
         if zxid.counter() == 0 && !is_first {

@@ -12,7 +12,7 @@ use zebu_zab::{LearnerId, LogRead, Proposal};
 
 use super::files::Dump;
 
-/// A message between leader and learner, in its network format.
+/// A message between leader and learner, in wire format.
 #[derive(Clone)]
 pub(crate) struct Packet(pub(crate) Vec<u8>);
 
@@ -38,15 +38,15 @@ impl fmt::Debug for Packet {
     }
 }
 
-/// A step of a machine.
+/// An action recorded by a machine for the simulated world to carry out.
 #[derive(Debug)]
 pub(crate) enum Step {
     // Messages to other servers.
     Notify(Sid, Vec<u8>),
     ToLearner(LearnerId, Packet),
-    /// Starts to send a tree.
+    /// Starts sending a tree.
     Tree(LearnerId),
-    /// Starts to send a tree later than it should ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)).
+    /// Starts sending a tree too late ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)).
     TreeLater(LearnerId),
     CloseLearner(LearnerId, &'static str),
     ToLeader(Packet),
@@ -78,11 +78,11 @@ pub(crate) enum Step {
         epoch: Epoch,
         last: Zxid,
         state: u64,
-        /// The version of the ensemble configuration in the tree.
+        /// The ensemble configuration version stored in the tree.
         config: ConfigVersion,
         is_leader: bool,
     },
-    /// A leader has announced to a learner that the leader's history is committed.
+    /// A leader has told a learner that the leader's history is committed.
     HistoryAgreed {
         epoch: Epoch,
         last: Zxid,

@@ -15,7 +15,7 @@ use super::sockets::ToServer;
 use super::*;
 use crate::checker::{Answer, Given};
 
-/// Interval at which a client checks whether it has work to do, in virtual milliseconds.
+/// How often a client checks for work, in virtual milliseconds.
 const LOOK_MS: u64 = 100;
 /// Maximum number of unanswered requests per client.
 const WAITING_MAX: usize = 6;
@@ -34,7 +34,7 @@ pub(super) struct Client {
     pub(super) acts_alone: bool,
     /// Number of times that the client has connected to a server.
     pub(super) attempts: u64,
-    /// The only server to which the client connects. `None` if it may connect to any server.
+    /// The server that this client is pinned to, or `None` if it may connect to any server.
     home: Option<usize>,
     pub(super) session: SessionId,
     password: Vec<u8>,
@@ -47,13 +47,14 @@ pub(super) struct Client {
     next_xid: i32,
     pub(super) state: State,
     waiting: VecDeque<Asked>,
-    /// The data of unanswered writes on earlier connections. Emptied when the client gets a reply on its new connection.
+    /// Payloads of unanswered writes from earlier connections. Cleared when the client gets a reply on its new
+    /// connection.
     uncertain: Vec<Vec<u8>>,
     /// The watches set on this connection. Maps each path to the zxid at which its watch was set.
     watches: BTreeMap<String, Zxid>,
     sent_at: u64,
     heard_at: u64,
-    /// The client sends nothing before this time, although it keeps its session.
+    /// The client keeps its session but sends nothing until this time.
     pub(super) silent_until: u64,
     /// Nodes that the client has created, or tried to create.
     own: Vec<String>,
@@ -81,7 +82,7 @@ struct Asked {
     floor: Zxid,
 }
 
-/// The kind of request, and what its reply is expected to match.
+/// The kind of request, and the expected reply.
 enum What {
     Write {
         /// The data to write, if any. No two writes have the same data.
@@ -242,7 +243,7 @@ impl Client {
 }
 
 impl World {
-    /// Adds a client. It connects only to the server `home`, or to any server if `home` is `None`.
+    /// Adds a client that connects only to server `home`, or to any server if `home` is `None`.
     pub(super) fn add_client(&mut self, home: Option<usize>) -> usize {
         let timeout_ms = match home {
             Some(_) => 60_000,
@@ -291,7 +292,7 @@ impl World {
         self.connect_to_any(number);
     }
 
-    // Actions of clients.
+    // Client actions.
 
     /// Makes a random client send requests, or a random server write a snapshot.
     pub(super) fn request(&mut self) -> Outcome<()> {
@@ -411,7 +412,7 @@ impl World {
         }
     }
 
-    /// Sends several requests of a client together.
+    /// Sends several requests from one client in a single batch.
     pub(super) fn ask(&mut self, number: usize, requests: Vec<Request>) {
         let floor = self.checker.last_acknowledged();
         let now = self.now;
@@ -459,7 +460,7 @@ impl World {
         client.watches.clear();
     }
 
-    /// Lets a client reconnect, send a ping, or abandon its connection, if it is time to do so.
+    /// Lets a client reconnect, send a ping or abandon its connection, if any of these is due.
     pub(super) fn client_wakes(&mut self, number: usize) -> Outcome<()> {
         self.at(LOOK_MS, Event::Client(number));
         let (now, steady_since) = (self.now, self.steady_since);
@@ -499,7 +500,7 @@ impl World {
     }
 
     fn connect_to_any(&mut self, number: usize) {
-        // Once the faults have ended, clients connect only to members of the ensemble.
+        // Once the faults have ended, clients connect only to ensemble members.
         let is_known = |index: &usize| !self.is_healed || self.is_wanted(&self.servers[*index]);
         let known: Vec<usize> = (0..self.servers.len()).filter(is_known).collect();
         let any = usize::try_from(self.random.below(known.len() as u64)).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! Connections between the election ports of the servers.
+//! Connections between the servers' election ports.
 
 use zebu_proto::quorum::Notification;
 
@@ -53,7 +53,7 @@ impl World {
             self.at(delay, Event::Unreachable { at: from, sid });
             return Ok(());
         }
-        // When a connection is established, both servers repeat their last notifications.
+        // When a connection is established, both servers resend their last notification.
         for pair in [(from, to), (to, from)] {
             let (last, is_connected) = self.links.entry(pair).or_insert((None, false));
             if !std::mem::replace(is_connected, true)

@@ -63,7 +63,7 @@ impl World {
             }
             10 if self.random.once_in(2) => self.servers[one].clock_ahead += self.random.between(100, 8000),
             10 => {
-                // The wall clock jumps ahead or back.
+                // The wall clock jumps forward or back.
                 let ms = i64::try_from(self.random.below(20_000)).unwrap_or(0);
                 self.servers[one].wall_ahead += ms - 10_000;
             }
@@ -113,7 +113,7 @@ impl World {
         self.fail_disk_after(index, operations, fault);
     }
 
-    /// Breaks some connections of a server. Both ends of each connection notice this.
+    /// Breaks some of a server's connections. Both ends notice each break.
     fn cut_connections(&mut self, index: usize) {
         let side = self.side(index);
         for id in self.connections_of(side) {

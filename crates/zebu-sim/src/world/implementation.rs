@@ -15,7 +15,7 @@ use super::*;
 use crate::java::{self, Refusal, Standing};
 use crate::server::{Dump, fingerprint};
 
-/// The marker file that names zebu's newest log file, so that the next start can detect a missing log.
+/// Marker file that names zebu's newest log file, so that a missing log can be detected at the next startup.
 const EXPECTED_LOG: &str = "zebu.expected-log";
 
 /// Server state that is specific to one implementation, zebu or Java ZooKeeper.
@@ -23,7 +23,7 @@ const EXPECTED_LOG: &str = "zebu.expected-log";
 pub(super) struct Private {
     /// Whether the current process is a Java server. If no process is running, this refers to the last one.
     pub(super) is_java: bool,
-    /// Whether a scenario requires a Java server at the next start.
+    /// Whether a scenario requires the server to run as Java the next time it starts.
     pub(super) must_be_java: bool,
     /// Whether the last process was a Java server, and zebu has not been started since.
     is_left_by_java: bool,
@@ -49,7 +49,7 @@ impl Private {
 }
 
 impl World {
-    /// Chooses the implementation for the next start. Returns the state that a Java server would load from the disk.
+    /// Chooses which implementation to start next. Returns the state that a Java server would load from the disk.
     pub(super) fn choose_implementation(&mut self, index: usize) -> Result<Standing, Refusal> {
         let wants_java = self.plan.is_mixed && self.random.once_in(3);
         let server = &mut self.servers[index];
@@ -105,8 +105,8 @@ impl World {
         found
     }
 
-    /// Checks that zebu has loaded the same state as a Java server would load (I12). The Java server may refuse to
-    /// start only if a power failure tore the end of the log, or if a Java server left contradictory files.
+    /// Checks that zebu has loaded the same state that a Java server would (I12). The Java server may refuse to start
+    /// only if a power failure tore the end of the log, or if a Java server left contradictory files.
     pub(super) fn check_meaning(&mut self, index: usize, found: &Result<Standing, Refusal>) -> Outcome<()> {
         let server = &mut self.servers[index];
         let is_left_by_java = std::mem::replace(&mut server.private.is_left_by_java, server.private.is_java);
@@ -197,7 +197,7 @@ impl World {
     }
 }
 
-/// Removes the torn end of a log file, which Java does not read. Returns the file if anything was removed.
+/// Removes a log file's torn tail, which Java does not read. Returns the file if anything was removed.
 fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)> {
     let torn = disk.contents(&path)?;
     let cut = torn[..java::end_of_log(&torn)].to_vec();
@@ -249,13 +249,13 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // The simulated Java server uses zebu's code to refill an emptied disk, and needs its marker for that.
+    // The simulated Java server uses zebu's code to refill a wiped disk, so it needs the `zebu.refilling` marker.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()
 }
 
-/// Empties a file, so that servers ignore it. Returns its previous content.
+/// Empties a file so that servers ignore it. Returns its previous contents.
 fn take(disk: &SimDisk, path: &Path) -> Vec<u8> {
     let mut contents = Vec::new();
     disk.damage(path, |bytes| contents = std::mem::take(bytes));

@@ -63,14 +63,14 @@ impl World {
         };
         server.generation += 1;
         if !server.was_trusted {
-            // The operator of a new ensemble creates the marker file that allows the servers to start with empty disks.
-            // If the first start was interrupted, the operator creates the file again.
+            // When setting up a new ensemble, the operator creates a marker file that lets the servers start with empty
+            // disks. If the first startup was interrupted, the operator creates the file again.
             server.disk.damage(server::NEW_SERVER_MARKER.as_ref(), |_| {});
         }
         let node = NodeConfig {
             sid: server.sid,
-            // Do not use the run's random number generator for the salt, because that would change all later random
-            // decisions of the run.
+            // Do not draw the salt from the simulation's random number generator, because that would change all later
+            // random decisions.
             session_salt: u16::try_from(server.generation * 251 % 65_536).unwrap_or(0),
             tick_ms: TICK_MS,
             session_timeout_ms_min: SESSION_MS_MIN,
@@ -218,7 +218,7 @@ impl World {
         server.durable = Durable::default();
     }
 
-    /// Adds a server that has the id of an existing server, but an empty disk.
+    /// Adds a server with the same id as an existing one, but an empty disk.
     pub(super) fn add_twin(&mut self, of: usize) -> usize {
         let disk = SimDisk::new(self.random.next());
         let original = &self.servers[of];

@@ -1,4 +1,4 @@
-//! Membership changes by an operator, and the invariants of the ensemble configuration (I10).
+//! Operator-driven membership changes, and the ensemble configuration invariants (I10).
 
 use std::fmt::Write as _;
 
@@ -99,8 +99,8 @@ impl World {
 
     // Invariants.
 
-    /// Checks that a member that has just started knows the newest configuration in its history (I10). Otherwise, it
-    /// could lead and commit that configuration without a quorum of it.
+    /// Checks that a newly started member knows the newest configuration in its history (I10). Otherwise, it could
+    /// become leader and commit that configuration without a quorum of the configuration's members.
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
@@ -182,7 +182,7 @@ impl World {
         Ok(())
     }
 
-    // Actions of operators.
+    // Operator actions.
 
     /// Requests a random membership change, as an operator would.
     pub(super) fn change(&mut self) -> Outcome<()> {
@@ -275,8 +275,7 @@ impl World {
     }
 }
 
-/// Returns the initial configuration of a server that is about to join: the members of the ensemble and the server
-/// itself.
+/// Returns the initial configuration for a server that is about to join: the ensemble members plus the server itself.
 pub(super) fn joiners_config(members: &QuorumConfig, sid: Sid) -> Arc<QuorumConfig> {
     let mut config = QuorumConfig {
         version: ConfigVersion::default(),

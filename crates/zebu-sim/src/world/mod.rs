@@ -1,4 +1,4 @@
-//! The simulated servers with their disks, the clients, the network between them, and the queue of events.
+//! The simulated servers and their disks, the clients, the network between them, and the event queue.
 
 mod clients;
 mod election;
@@ -48,10 +48,10 @@ const INIT_TICKS: u64 = 20;
 const SYNC_TICKS: u64 = 10;
 /// Maximum interval between notifications from a server that is looking for a leader.
 const REPEAT_MS_MAX: u64 = 2000;
-/// Virtual time within which an ensemble without faults must start to serve clients (invariant I9). It is long enough
-/// to detect dead connections and to hold an election with a few repeated notifications.
+/// Virtual time within which a fault-free ensemble must start serving clients (invariant I9). Long enough to detect
+/// dead connections and hold an election with a few resent notifications.
 const RECOVERY_MS_MAX: u64 = (INIT_TICKS + SYNC_TICKS) * TICK_MS + 3 * REPEAT_MS_MAX;
-/// `observerMasterPort` of the servers that accept observers.
+/// `observerMasterPort` on servers that accept observers.
 const OBSERVER_MASTER_PORT: u16 = 2191;
 
 type Outcome<T> = Result<T, Violation>;
@@ -62,21 +62,21 @@ struct Server {
     disk: SimDisk,
     kept: Rc<RefCell<Kept>>,
     process: Option<Process>,
-    /// The connection from the server's process to the leader.
+    /// The server process's connection to the leader.
     leader_link: Option<LearnerId>,
     /// Generation of the current process. Events from a lower generation were meant for an earlier process and are
     /// ignored.
     generation: u64,
     paused_until: u64,
-    /// Time until which the process is busy.
+    /// The process is busy until this time.
     busy_until: u64,
     /// End of the current disk stall. No data becomes durable before this time.
     stalled_until: u64,
-    /// Time until which the disk is nearly full.
+    /// The disk is nearly full until this time.
     low_until: u64,
-    /// How far the server's clocks are ahead of the simulation's time, in milliseconds.
+    /// How far the server's clocks are ahead of simulation time, in milliseconds.
     clock_ahead: u64,
-    /// Additional offset of the wall clock. Negative if the wall clock was set back.
+    /// Additional wall clock offset. Negative if the wall clock was set back.
     wall_ahead: i64,
     /// Whether the server's history has ever been complete enough for the server to vote.
     was_trusted: bool,
@@ -117,7 +117,7 @@ impl Server {
 /// The last election notification from one server to another, and whether the two servers are connected.
 type ElectionLink = (Option<Vec<u8>>, bool);
 
-/// A particular process of a server.
+/// Identifies one particular process of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Side {
     server: usize,
@@ -147,7 +147,7 @@ enum Event {
     Deliver(LearnerId, bool, Parcel),
     /// A process notices that the peer on a connection has closed its end or no longer exists.
     Lost(LearnerId, Side),
-    /// A part of the log has been read.
+    /// Part of the log has been read.
     ReadLog(Side, LogRead),
     /// A delayed tree is sent ([`Bug::NewLeaderBeforeTree`]).
     SendTree(Side, LearnerId),
@@ -162,11 +162,11 @@ enum Event {
     Client(usize),
     Request,
     Fault,
-    /// An operator changes the ensemble.
+    /// An operator changes the ensemble's membership.
     Change,
     /// A full disk has free space again.
     Room(usize),
-    /// The disks of some servers become nearly full.
+    /// Some servers' disks become nearly full.
     LowDisks,
     /// A server measures the free space on its disk.
     Measure(usize),
@@ -184,41 +184,41 @@ pub(crate) struct World {
     config: Arc<QuorumConfig>,
     /// The versions of all configurations that have taken effect.
     configs: BTreeSet<ConfigVersion>,
-    /// Number of steps into saving an ensemble configuration at which the power fails. `None` if no power failure is
-    /// planned.
+    /// How many steps of saving an ensemble configuration complete before the power fails. `None` if no power failure
+    /// is planned.
     crash_in: Option<u64>,
     /// The connections between learners and the servers they follow.
     conns: BTreeMap<LearnerId, Link>,
     /// The (sender, receiver) pairs for which the network drops all messages.
     blocked: BTreeSet<(usize, usize)>,
-    /// For each sender and receiver: the last election notification, which the sender repeats on a new connection, and
-    /// whether the two servers are connected.
+    /// For each sender and receiver: the last election notification, which is resent on a new connection, and whether
+    /// the two servers are connected.
     links: BTreeMap<(usize, usize), ElectionLink>,
     /// When each server's next wake-up is due.
     wakes: BTreeMap<usize, u64>,
     clients: Vec<Client>,
-    /// The connections of clients.
+    /// Client connections.
     lines: BTreeMap<ConnId, Line>,
-    /// Start times of all processes, according to the wall clocks of their servers.
+    /// Start time of every process, by its server's wall clock.
     started_at: BTreeSet<(usize, i64)>,
     /// The last xid used for a request without a client connection.
     operator_xid: i32,
-    /// Time at which all servers served clients again after the faults had ended. `None` before that.
+    /// When all servers were serving clients again after the faults ended. `None` until then.
     steady_since: Option<u64>,
     room: Room,
-    /// Number of calls to members so far.
+    /// Number of calls into members so far.
     acts: u64,
     checker: Checker,
     report: Report,
     is_healed: bool,
-    /// Whether clients still send requests.
+    /// Whether clients are still sending requests.
     has_clients: bool,
     /// Whether leaders order learners to truncate their logs to the first zxid of an epoch, as Java leaders may.
     cuts_at_epoch_starts: bool,
-    /// Whether followers acknowledge each transaction of the history before acknowledging the history as a whole, as
+    /// Whether followers acknowledge each transaction in the history before acknowledging the history as a whole, as
     /// some Java releases do.
     acknowledges_early: bool,
-    /// Whether leaders send commits to followers that do not serve clients yet, as Java leaders do.
+    /// Whether leaders send commits to followers that are not serving clients yet, as Java leaders do.
     commits_early: bool,
     /// Whether notifications may be lost, duplicated and delayed.
     loses_notifications: bool,
@@ -311,7 +311,7 @@ impl World {
         self.recover()
     }
 
-    /// Ends all faults. Checks that all servers serve clients, and that they have the same state in memory and on disk.
+    /// Stops all faults. Checks that all servers serve clients and have the same state in memory and on disk.
     fn recover(&mut self) -> Outcome<Report> {
         self.heal();
         let awake = self.servers.iter().map(|server| server.paused_until).max().unwrap_or(0);
@@ -341,8 +341,8 @@ impl World {
 
     /// Runs until a condition holds. Returns a violation if this takes longer than `ms_max`.
     fn run_until(&mut self, ms_max: u64, is_so: impl Fn(&Self) -> bool) -> Outcome<()> {
-        // Allow additional time for sending a tree. A tree has up to 50 chunks, and each takes half of `piece_ms_max`
-        // on average.
+        // Allow extra time for a tree transfer. A tree has up to 50 chunks, and each takes half of `piece_ms_max` on
+        // average.
         let deadline = self.now + ms_max + 50 / 2 * self.plan.piece_ms_max;
         while !is_so(self) {
             if self.now > deadline {
@@ -425,8 +425,8 @@ impl World {
         text
     }
 
-    /// Returns whether all servers serve clients in the same epoch, and all dead connections have been detected. A
-    /// server that is shutting down does not count as serving: its restart is a fault that is still to come.
+    /// Returns whether all servers are serving clients in the same epoch and all dead connections have been detected. A
+    /// server that is shutting down does not count as serving, because its restart is a fault that has yet to happen.
     fn all_serve(&self) -> bool {
         let mut epochs = self
             .servers
@@ -568,13 +568,13 @@ impl World {
         }
     }
 
-    /// Returns the current process of a server, or the last one if none is running.
+    /// Returns a server's current process, or its last one if none is running.
     fn side(&self, server: usize) -> Side {
         let generation = self.servers[server].generation;
         Side { server, generation }
     }
 
-    /// Returns the process to which `side` refers, if it is still running.
+    /// Returns the process that `side` refers to, if it is still running.
     fn process_of(&mut self, side: Side) -> Option<&mut Process> {
         let server = &mut self.servers[side.server];
         server.process.as_mut().filter(|_| server.generation == side.generation)

@@ -18,7 +18,7 @@ pub(super) struct Link {
     /// The leader, or the follower that feeds an observer.
     pub(super) leader: Side,
     pub(super) learner: Side,
-    /// The learner's number for this connection.
+    /// The number that the learner uses to identify this connection.
     pub(super) connection: u64,
     /// Whether the connection is broken. A broken connection delivers nothing, and neither end is notified.
     is_broken: bool,
@@ -62,7 +62,7 @@ impl Link {
 impl World {
     // Connecting.
 
-    /// Connects a learner to the first server in `routes` that can be reached.
+    /// Connects a learner to the first reachable server in `routes`.
     pub(super) fn connect(&mut self, side: Side, delay_ms: u64, connection: u64, routes: Vec<Route>) {
         if let Some(link) = self.servers[side.server].leader_link.take() {
             self.close(link, side, 0);
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Starts to send a tree in chunks, while writes continue. Other packets to the learner wait until the tree is
+    /// Starts sending a tree in chunks while writes continue. Other packets to the learner wait until the tree is
     /// complete.
     pub(super) fn begin_tree(&mut self, id: LearnerId) {
         if let Some(link) = self.conns.get_mut(&id) {
@@ -292,10 +292,10 @@ impl World {
         }
     }
 
-    /// Returns a packet, followed by others that have already arrived on the same connection.
+    /// Returns a packet along with any later ones that have already arrived on the same connection.
     fn arrived_with(&mut self, id: LearnerId, is_to_leader: bool, first: Packet) -> Vec<Packet> {
         let mut packets = vec![first];
-        // Injected faults require that packets are handled one by one.
+        // Injected faults need packets to be handled one at a time.
         let may_join = self.plan.bug.is_none() && self.cut_after.is_none();
         while may_join && packets.len() < JOINED_MAX {
             let is_next = self.queue.first().is_some_and(|(time, next)| {
@@ -327,7 +327,7 @@ impl World {
             .collect()
     }
 
-    /// Closes a connection at one end. The other end still receives everything that was sent before.
+    /// Closes one end of a connection. The other end still receives everything sent before the close.
     pub(super) fn close(&mut self, id: LearnerId, by: Side, ms: u64) {
         let delay = ms + self.random.between(1, 10);
         let Some(link) = self.conns.get_mut(&id).filter(|link| !link.is_broken) else {
@@ -347,7 +347,7 @@ impl World {
         self.at(delay, Event::Lost(id, other));
     }
 
-    /// Closes all connections of a process.
+    /// Closes all of a process's connections.
     pub(super) fn close_all(&mut self, side: Side, ms: u64) {
         for id in self.connections_of(side) {
             self.close(id, side, ms);
@@ -355,7 +355,7 @@ impl World {
         self.servers[side.server].leader_link = None;
     }
 
-    /// Drops all connections of a dead process, together with undelivered messages.
+    /// Drops all of a dead process's connections, along with any undelivered messages.
     pub(super) fn drop_all(&mut self, side: Side) {
         for id in self.connections_of(side) {
             let Some(link) = self.conns.get(&id) else { continue };

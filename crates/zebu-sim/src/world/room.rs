@@ -1,5 +1,5 @@
-//! Disks that are nearly full. A leader whose disk is nearly full hands over its leadership once. If it is elected
-//! again, it refuses writes.
+//! Nearly full disks. A leader whose disk is nearly full hands over leadership once. If it is re-elected, it refuses
+//! writes.
 
 use zebu_member::{Member, MemberRole};
 use zebu_node::Stopped;
@@ -13,17 +13,17 @@ const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
 /// Virtual time after which a leader is considered stable. Longer than a handover plus the election that follows.
 const REST_MS: u64 = 5000;
 
-/// Times of the latest write and the latest change of leader.
+/// When the latest write and the latest leader change happened.
 #[derive(Default)]
 pub(super) struct Room {
-    /// Time at which the latest successful write was sent.
+    /// When the latest successful write was sent.
     pub(super) written_at: u64,
-    /// Time at which the latest leader was established.
+    /// When the latest leader was established.
     pub(super) led_since: u64,
 }
 
 impl World {
-    /// Makes the disk of one server, of a quorum or of all servers nearly full for a while.
+    /// Makes the disks nearly full for a while on one server, a quorum or all servers.
     pub(super) fn fill_some(&mut self) {
         let Some(pause_max) = self.plan.low_disk_ms_max.filter(|_| !self.is_healed) else {
             return;
@@ -51,7 +51,7 @@ impl World {
         self.at(ms, Event::Measure(index));
     }
 
-    /// Gives a server's disk room again.
+    /// Frees up space on a server's disk.
     pub(super) fn free(&mut self, index: usize) {
         if self.servers[index].low_until > self.now {
             self.trace(index, || "its disk has room again".to_owned());
@@ -73,7 +73,7 @@ impl World {
             }
         }
         let begun = self.now;
-        // Let clients send fewer requests during this check, because it may take ten minutes.
+        // Lower the client request rate during this check, because it may take ten minutes.
         let request_ms_max = std::mem::replace(&mut self.plan.request_ms_max, 2000);
         self.run_until(WAY_MS_MAX, Self::has_leader_with_room)
             .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;
@@ -132,7 +132,7 @@ impl World {
         (0..self.servers.len()).any(|index| self.leads(index) && self.servers[index].low_until <= self.now)
     }
 
-    /// Handles the refusal of a write that was sent at the time `at`.
+    /// Handles the refusal of a write sent at time `at`.
     pub(super) fn write_refused(&mut self, at: u64, data: Option<Vec<u8>>) -> Result<(), String> {
         self.report.refused += 1;
         if self.steady_since.is_some_and(|steady| at > steady) {
@@ -145,7 +145,7 @@ impl World {
     }
 }
 
-/// Adds the reason to a violation.
+/// Prefixes a violation's description with `why`.
 fn because(why: &str, violation: Violation) -> Violation {
     let Violation { what, at_ms } = violation;
     let what = format!("{why}: {what}");

@@ -12,7 +12,7 @@ use super::*;
 /// An ensemble with scripted faults. Servers are identified by their index, starting at 0. Clients send only the
 /// requests that the scenario asks for.
 ///
-/// All invariants that campaigns check are checked here, too. Functions return the first violated invariant as a
+/// Scenarios check all the same invariants as campaigns. Methods return the first violated invariant as a
 /// [`Violation`].
 pub struct Ensemble {
     world: World,
@@ -31,7 +31,7 @@ pub enum Op<'a> {
     Set(&'a str),
     /// Deletes a node.
     Delete(&'a str),
-    /// Executes either all of these operations or none.
+    /// Executes all of these operations or none of them.
     Multi(&'a [Self]),
     /// Reads a node and sets a watch.
     Get(&'a str),
@@ -104,7 +104,7 @@ impl Ensemble {
     /// Creates an ensemble, starts all servers, and runs until they serve clients.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn serving(seed: u64, plan: Plan) -> Result<Self, Violation> {
         let mut ensemble = Self::new(seed, plan);
         for index in 0..ensemble.world.servers.len() {
@@ -127,7 +127,7 @@ impl Ensemble {
     /// Runs for `ms` virtual milliseconds.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn run_for(&mut self, ms: u64) -> Result<(), Violation> {
         let end = self.world.now + ms;
         while self.world.queue.first().is_some_and(|(at, _)| at <= end) {
@@ -140,7 +140,7 @@ impl Ensemble {
     /// Runs until a server other than `except` leads with a quorum. Returns its index.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant. Exceeding the time limit also counts as a violation.
+    /// Returns the first invariant violation. Timing out also counts as a violation.
     pub fn leader_except(&mut self, except: Option<usize>) -> Result<usize, Violation> {
         let leads = |world: &World, index: &usize| {
             Some(*index) != except
@@ -159,7 +159,7 @@ impl Ensemble {
     /// Runs until any server leads with a quorum. Returns its index.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant. Exceeding the time limit also counts as a violation.
+    /// Returns the first invariant violation. Timing out also counts as a violation.
     pub fn leader(&mut self) -> Result<usize, Violation> {
         self.leader_except(None)
     }
@@ -189,7 +189,7 @@ impl Ensemble {
     /// Stops a server the way an operator would. The server restarts automatically.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn end(&mut self, index: usize) -> Result<(), Violation> {
         self.world.end(index)
     }
@@ -204,7 +204,7 @@ impl Ensemble {
         self.world.servers[index].paused_until = self.world.now + ms;
     }
 
-    /// Stalls a server's disk for `ms`. Log writes become durable only afterwards.
+    /// Stalls a server's disk for `ms`. Log writes do not become durable until the stall ends.
     pub fn stall_disk(&mut self, index: usize, ms: u64) {
         self.world.servers[index].stalled_until = self.world.now + ms;
     }
@@ -256,7 +256,7 @@ impl Ensemble {
         processes.for_each(|process| process.member.peer_mut().put_in(faults));
     }
 
-    /// Makes followers acknowledge each transaction of a history before acknowledging the history as a whole, as some
+    /// Makes followers acknowledge each transaction in a history before acknowledging the history as a whole, as some
     /// Java releases do.
     pub fn acknowledge_early(&mut self) {
         self.world.acknowledges_early = true;
@@ -288,17 +288,17 @@ impl Ensemble {
         }
     }
 
-    /// Replaces the files of a server with those of another one.
+    /// Replaces a server's files with another server's.
     pub fn mix_up(&mut self, index: usize, other: usize) {
         self.world.mix_up(index, other);
     }
 
-    /// Adds a server that has the id of an existing server, but an empty disk. Returns the new server's index.
+    /// Adds a server with the same id as an existing one, but an empty disk. Returns the new server's index.
     pub fn add_twin(&mut self, of: usize) -> usize {
         self.world.add_twin(of)
     }
 
-    /// Returns the members of the ensemble in the newest configuration that has taken effect.
+    /// Returns the members of the newest configuration that has taken effect.
     #[must_use]
     pub fn members(&self) -> Vec<usize> {
         let config = self.world.newest_config();
@@ -310,7 +310,7 @@ impl Ensemble {
     /// accepted change may still fail.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn change(&mut self, leader: usize, parts: &[Part]) -> Result<bool, Violation> {
         let mut change = Change::default();
         for part in parts {
@@ -331,14 +331,13 @@ impl Ensemble {
         self.world.ask_for_change(leader, &change)
     }
 
-    /// Schedules a power failure while a server saves an ensemble configuration. The server loses power after `steps`
-    /// more steps.
+    /// Schedules a power failure for when a server is saving an ensemble configuration. The server loses power after
+    /// `steps` more steps.
     pub const fn crash_in(&mut self, steps: u64) {
         self.world.crash_in = Some(steps);
     }
 
-    /// Sets the initial configuration of a stopped server to `members`, as in a new ensemble that has never had a
-    /// leader.
+    /// Sets a stopped server's initial configuration to `members`, as in a new ensemble that has never had a leader.
     pub fn set_list(&mut self, index: usize, members: &[usize]) {
         let mut list = QuorumConfig::default();
         for member in members {
@@ -366,7 +365,7 @@ impl Ensemble {
     /// may lead alone.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn answer_of_oracle(&mut self, index: usize, may_lead_alone: bool) -> Result<(), Violation> {
         let side = self.world.side(index);
         self.world
@@ -385,7 +384,7 @@ impl Ensemble {
         self.world.cut_after = Some((learner, packets));
     }
 
-    /// Makes a disk operation of a server fail after `operations` successful ones.
+    /// Makes a server's disk fail after `operations` successful operations.
     pub fn fail_disk(&mut self, index: usize, operations: u64, fault: Fault) {
         self.world.fail_disk_after(index, operations, fault);
     }
@@ -394,7 +393,7 @@ impl Ensemble {
     /// and accepted the request.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn write(&mut self, index: usize) -> Result<bool, Violation> {
         let data = self.world.random.next();
         self.world.serial += 1;
@@ -407,7 +406,7 @@ impl Ensemble {
     /// Makes a server's client, if connected, send a `sync` and a read. A stale result is a violation.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn sync_and_read(&mut self, index: usize) -> Result<(), Violation> {
         let client = self.client_at(index);
         self.world
@@ -415,8 +414,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Adds a client that connects only to one server, and sets the client's session timeout. Returns the client's
-    /// number.
+    /// Adds a client with the given session timeout that connects to only one server. Returns the client's number.
     pub fn client(&mut self, index: usize, timeout_ms: i32) -> usize {
         self.world.add_client_at(index, timeout_ms)
     }
@@ -426,7 +424,7 @@ impl Ensemble {
         self.world.go(client, index);
     }
 
-    /// Makes a client send nothing for `ms` milliseconds, although it keeps its session.
+    /// Silences a client for `ms` milliseconds. The client keeps its session.
     pub fn silence(&mut self, client: usize, ms: u64) {
         self.world.clients[client].silent_until = self.world.now + ms;
     }
@@ -463,13 +461,13 @@ impl Ensemble {
     /// Runs until a client is connected.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant. Exceeding the time limit also counts as a violation.
+    /// Returns the first invariant violation. Timing out also counts as a violation.
     pub fn until_connected(&mut self, client: usize) -> Result<(), Violation> {
         let is_open = |world: &World| matches!(world.clients[client].state, State::Open(_));
         self.world.run_until(RECOVERY_MS_MAX, is_open)
     }
 
-    /// Returns the session id of a client, or 0 if the client has no session.
+    /// Returns a client's session id, or 0 if it has no session.
     #[must_use]
     pub fn session(&self, client: usize) -> i64 {
         self.world.clients[client].session.0
@@ -496,7 +494,7 @@ impl Ensemble {
     /// Makes a server write a snapshot, unless it still has transactions to log.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn snapshot(&mut self, index: usize) -> Result<(), Violation> {
         if self.world.servers[index].process.is_some() {
             self.world.take_snapshot(index)?;
@@ -510,17 +508,17 @@ impl Ensemble {
         self.world.checker.acknowledged()
     }
 
-    /// Numbers of events so far.
+    /// Returns the event counts so far.
     #[must_use]
     pub const fn report(&self) -> Report {
         self.world.report
     }
 
-    /// Ends all faults, and starts all servers. Checks that they all reach the same state with all acknowledged writes,
-    /// and serve clients.
+    /// Stops all faults and starts all servers. Checks that they all serve clients and reach the same state, which must
+    /// include every acknowledged write.
     ///
     /// # Errors
-    /// Returns the first violation of an invariant.
+    /// Returns the first invariant violation.
     pub fn recover(&mut self) -> Result<Report, Violation> {
         self.world.recover()
     }

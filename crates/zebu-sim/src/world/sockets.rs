@@ -1,5 +1,5 @@
-//! Connections between clients and servers. This module answers reads, like the threads that handle connections in a
-//! real server. All other requests go to the member.
+//! Connections between clients and servers. This module answers reads, as a real server's connection threads do. All
+//! other requests go to the member.
 
 use zebu_member::Member;
 use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
@@ -49,8 +49,8 @@ impl World {
         Some(conn)
     }
 
-    /// Returns how long from now a message will arrive if it is sent in `ms` milliseconds. `end` is the receiver: 0 for
-    /// the server, 1 for the client.
+    /// Returns the delay from now until a message arrives, if it is sent in `ms` milliseconds. `end` is the receiver: 0
+    /// for the server, 1 for the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
         let at = self.now + ms + self.random.between(1, 6);
         let line = self.lines.get_mut(&conn)?;
@@ -82,7 +82,7 @@ impl World {
         }
     }
 
-    /// Closes all client connections of a process that has stopped. The clients notice this.
+    /// Closes all of a stopped process's client connections. The clients notice the close.
     pub(super) fn close_sockets(&mut self, side: Side) {
         let of_it = |line: &Line| line.is_open && line.server == side;
         let conns: Vec<ConnId> = self

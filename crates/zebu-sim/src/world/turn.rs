@@ -1,4 +1,4 @@
-//! Runs the protocol code of the simulated servers, and delivers its output to other servers, clients and the checker.
+//! Runs the simulated servers' protocol code, and delivers its output to other servers, clients and the checker.
 
 use zebu_member::Member;
 use zebu_node::{LearnerKey, NodeRole, Now, SessionRequest, Stopped};
@@ -31,7 +31,7 @@ const COMPLAINTS: [&str; 8] = [
     "a ping that it did not get",
 ];
 
-/// Maximum number of transactions per read, if the log is read in several steps.
+/// Maximum number of transactions per read when the log is read in several steps.
 const PORTION: usize = 3;
 
 impl World {
@@ -288,9 +288,9 @@ impl World {
                     self.checker.serves(sid, last, state)
                 }
             }
-            // A leader that has completed its own removal from the ensemble no longer serves clients, but its history
-            // is committed. The checker must still know about this leader, because the followers may serve clients
-            // until the leader stops.
+            // A leader that has finished removing itself from the ensemble no longer serves clients, but its history is
+            // committed. The checker must still know about this leader, because the followers may serve clients until
+            // the leader stops.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
                 self.checker.established(epoch, sid, last, state)
             }
@@ -353,7 +353,7 @@ impl World {
                 false => machine.log_part(read),
             };
             let mut part = machine.stored(part)?;
-            // Read a long part in several portions.
+            // Read a long stretch of the log in several chunks.
             if let Some(part) = part.as_mut().filter(|_| is_long) {
                 part.entries.truncate(PORTION);
             }

@@ -1,4 +1,4 @@
-//! Injects the faults of [`Bug`] into messages between leaders and learners.
+//! Injects [`Bug`] faults into messages between leaders and learners.
 
 use bytes::Bytes;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, PacketType};

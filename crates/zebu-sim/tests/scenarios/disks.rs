@@ -1,4 +1,4 @@
-//! Scenarios with disks that fail or lose data, and with processes that crash between two disk operations.
+//! Scenarios in which disks fail or lose data, or processes crash between disk operations.
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan};
 
@@ -72,8 +72,8 @@ fn crashes_between_the_files_of_the_epochs() {
     }
 }
 
-/// All servers lose power at the same time. In each run, a little more time passes between the last accepted write and
-/// the power failure.
+/// All servers lose power at once. Each run leaves a little more time between the last accepted write and the power
+/// failure.
 #[test]
 fn the_power_of_all_fails() {
     holds(
@@ -143,8 +143,8 @@ fn leader_on_a_nearly_full_disk_makes_way_for_a_server_with_room() {
     });
 }
 
-/// The disk of each new leader becomes nearly full for a while, so that the leader hands over to another server. After
-/// a few rounds, a server has to hand over for the second time.
+/// Each new leader's disk becomes nearly full for a while, so it hands over to another server. After a few rounds, a
+/// server has to hand over a second time.
 #[test]
 fn leader_makes_way_again_if_its_disk_had_room_in_between() {
     with_seeds(|seed| {
@@ -160,8 +160,8 @@ fn leader_makes_way_again_if_its_disk_had_room_in_between() {
     });
 }
 
-/// The disks of the leader and of one follower are nearly full. The other follower soon becomes leader, regardless of
-/// its sid, and accepts writes.
+/// The leader and one follower have nearly full disks. The other follower soon becomes leader, regardless of its sid,
+/// and accepts writes.
 #[test]
 fn leaders_on_nearly_full_disks_make_way_for_the_only_server_with_room() {
     for next in 1..3 {

@@ -56,7 +56,7 @@ fn a_leader_ends_after_the_acknowledgements_and_before_any_commit() {
     });
 }
 
-/// Parameters of a scenario in which a leader logs transactions that no other server has.
+/// Parameters for a scenario in which a leader logs transactions that no other server has.
 struct Alone {
     /// Number of writes in the leader's epoch that have also reached the other servers.
     common: usize,
@@ -65,8 +65,7 @@ struct Alone {
     takes_snapshot: bool,
 }
 
-/// An isolated leader logs transactions that no other server has. When it rejoins the others, it removes these
-/// transactions.
+/// An isolated leader logs transactions that no other server has, and discards them when it rejoins the others.
 fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, plan)?;
     if cuts_at_epoch_starts {
@@ -266,8 +265,8 @@ fn a_wiped_voter_does_not_vote() {
     holds(plan(3), scenario, &[Bug::WipedVotes]);
 }
 
-/// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader refills it, it must not
-/// help an earlier leader to bring back the proposals that this epoch abandoned.
+/// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader is refilling it, it must
+/// not help an earlier leader revive the proposals that the later epoch abandoned.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
     let scenario = |seed: u64, plan: Plan| {

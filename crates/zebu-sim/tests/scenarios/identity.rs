@@ -1,4 +1,4 @@
-//! Scenarios in which a server starts with the id or the files of another server.
+//! Scenarios in which a server starts with another server's id or files.
 
 use zebu_sim::Ensemble;
 

@@ -1,6 +1,5 @@
-//! Scenarios with scripted faults.
-//! The simulator checks all invariants at every step. Campaigns and the tests of other crates cover the other faults on
-//! the list.
+//! Scenarios with scripted faults. The simulator checks all invariants at every step. Campaigns and other crates' tests
+//! cover the remaining faults.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod disks;

@@ -21,7 +21,7 @@ enum Failing {
     Leader,
     Joiner,
     Majority,
-    /// A server that is saving the new configuration. The power fails after this number of steps.
+    /// A server that is saving the new configuration. It loses power after the given number of steps.
     Keeper(u64),
 }
 
@@ -119,8 +119,9 @@ fn a_change_that_a_minority_has() {
     }
 }
 
-/// A leader has logged a change that no other server has. It then receives the next leader's tree, and crashes at each
-/// step of installing it. As long as the change is on its disk, the server must know the new configuration.
+/// A leader has logged a membership change that no other server has. It then receives the next leader's tree, and
+/// crashes at each step of installing it. As long as the change is on its disk, the server must know the new
+/// configuration.
 #[test]
 fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
     let scenario = |seed: u64, plan: Plan| {

@@ -1,10 +1,10 @@
-//! Scenarios with ensembles of two servers. An oracle decides which of them may continue without the other.
+//! Scenarios with two-server ensembles. An oracle decides which server may continue without the other.
 
 use zebu_sim::{Ensemble, Violation};
 
 use crate::{plan, with_seeds, write};
 
-/// Starts two servers. Returns the ensemble, the index of the leader, and the index of the other server.
+/// Starts two servers. Returns the ensemble, the leader's index and the other server's index.
 fn two(seed: u64) -> Result<(Ensemble, usize, usize), Violation> {
     let mut ensemble = Ensemble::serving(seed, plan(2))?;
     let leader = ensemble.leader()?;

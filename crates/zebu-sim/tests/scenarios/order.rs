@@ -20,8 +20,7 @@ fn a_leader_with_a_stalled_disk_holds_up_nobody() {
     holds(plan(3), scenario, &[Bug::LeaderWaitsForItsDisk]);
 }
 
-/// An operator stops the leader. The clients of the followers still receive the replies to all writes that the leader
-/// has committed.
+/// An operator stops the leader. The followers' clients still get replies to all writes that the leader committed.
 #[test]
 fn a_leader_that_ends_sends_its_last_commits() {
     let scenario = |seed: u64, plan: Plan| {
@@ -47,7 +46,7 @@ fn a_leader_that_ends_sends_its_last_commits() {
     holds(plan(3), scenario, &[Bug::LinksEndedUnflushed]);
 }
 
-/// A learner needs longer than `initLimit` to receive a large tree. The leader waits, and the learner eventually joins.
+/// A learner takes longer than `initLimit` to receive a large tree. The leader waits, and the learner eventually joins.
 #[test]
 fn a_tree_may_take_longer_than_init_limit() {
     let scenario = |seed: u64, plan: Plan| {
@@ -128,7 +127,7 @@ fn a_paused_leader_reads_before_it_judges() {
     holds(plan(3), scenario, &[Bug::PauseJudged]);
 }
 
-/// Clients that connect during an election are served by the new leader. They need not connect again.
+/// Clients that connect during an election are served by the new leader without having to reconnect.
 #[test]
 fn early_clients_wait_for_the_new_leader() {
     crate::with_seeds(|seed| {

@@ -255,9 +255,9 @@ fn multis_that_fail_between_sequential_creates() {
     }
 }
 
-/// Two clients resume their sessions on the same follower. One of them still has writes in flight, so the leader cannot
-/// confirm its session at once. The other client's answer must wait, too: Java followers with observers expect the
-/// answers in the order of the requests. The simulator checks this order.
+/// Two clients resume their sessions on the same follower. One still has writes in flight, so the leader cannot confirm
+/// its session right away. The answer for the other client must wait too, because Java followers with observers expect
+/// answers in request order. The simulator checks this order.
 #[test]
 fn sessions_are_confirmed_in_the_order_in_which_they_were_asked_for() {
     with_seeds(|seed| {

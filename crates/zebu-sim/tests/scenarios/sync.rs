@@ -1,10 +1,10 @@
-//! Synchronization of servers that lag behind.
+//! Scenarios in which lagging servers catch up.
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan, Violation};
 
 use crate::{holds, plan, write};
 
-/// Returns the paths of the nodes for one round of changes. There is one path for each kind of change.
+/// Returns the node paths for one round of changes, one for each kind of change.
 fn all_kinds(round: usize) -> [String; 5] {
     ["p", "e", "m", "n", "q"].map(|kind| format!("/{kind}{round}"))
 }
@@ -70,8 +70,7 @@ fn a_log_with_a_hole_is_not_sent_across_it() {
         let first = ensemble.leader()?;
         write(&mut ensemble, first, 3)?;
         ensemble.run_for(100)?;
-        // The last server has the highest id. It becomes leader if its history is at least as long as those of the
-        // others.
+        // The last server has the highest id, so it becomes leader if no other server has a longer history.
         let (last, behind) = (4, if first == 0 { 1 } else { 0 });
         ensemble.crash(last, false);
         ensemble.crash(behind, false);
@@ -121,7 +120,7 @@ fn proposals_and_commits_around_newleader() {
     );
 }
 
-/// In some Java releases, followers acknowledge each transaction of a history before acknowledging the history as a
+/// In some Java releases, followers acknowledge each transaction in a history before acknowledging the history as a
 /// whole.
 #[test]
 fn acknowledgements_come_before_that_of_newleader() {

@@ -77,7 +77,7 @@ fn one_direction_of_one_link_is_lost() {
                 ensemble.block(follower, leader);
             }
             ensemble.run_for(8000)?;
-            // The other servers have continued with their leader, or have elected a new one.
+            // The other servers have either kept their leader or elected a new one.
             let leader = ensemble.leader()?;
             let before = ensemble.acknowledged();
             write(&mut ensemble, leader, 3)?;
@@ -121,8 +121,8 @@ fn groups_and_a_server_without_weight() {
             assert_ne!(leader, 2);
             write(&mut ensemble, leader, 2)?;
             ensemble.crash(leader, true);
-            // The first group has a total weight of two. One of its two voters with a non-zero weight is down, so this
-            // group has no majority. Only the other two groups together form a quorum.
+            // The first group has a total weight of two. One of its two voters with non-zero weight is down, so the
+            // group has no majority. A quorum now requires both of the other groups.
             let next = ensemble.leader_except(Some(leader))?;
             write(&mut ensemble, next, 1)?;
             ensemble.start(leader)?;
@@ -226,8 +226,8 @@ fn voters_leave_a_leader_before_its_epoch_begins() {
     }
 }
 
-/// A follower takes close to or longer than `initLimit` to receive and log the history. The ensemble serves clients
-/// without this follower until it eventually joins.
+/// A follower takes almost `initLimit`, or longer, to receive and log the history. The ensemble serves clients without
+/// this follower until it eventually joins.
 #[test]
 fn a_follower_is_slow_to_take_a_history_over() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 pub use real::RealDisk;
 
-/// Size of a sector in bytes. A disk writes each sector entirely or not at all.
+/// Sector size in bytes. A disk writes each sector entirely or not at all.
 pub const SECTOR_BYTES: u64 = 512;
 
 /// A real disk, or a simulated one with fault injection.
@@ -77,7 +77,7 @@ pub trait Disk: Debug + Send + Sync {
     /// [`io::ErrorKind::WouldBlock`] if another process, or another store in this process, holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
-    /// Advises the operating system to remove a file from its page cache. The file's contents do not change, so errors
+    /// Advises the operating system to evict a file from the page cache. The file's contents do not change, so errors
     /// are ignored.
     fn evict(&self, _path: &Path) {}
 }
@@ -142,12 +142,12 @@ pub trait DiskLock: Debug + Send + Sync {
     }
 }
 
-/// Returns whether an operation failed because the disk is out of space or inodes, at least for this user.
+/// Returns whether an operation failed because the disk is out of space or inodes, at least for the current user.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// An entry of a directory.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
     /// File name without its directory.

@@ -14,8 +14,8 @@ fn wait_for(members: &Members, number: usize, node: &str) -> Client {
     client
 }
 
-/// Returns whether the nodes of a snapshot are followed by a digest (zxid, version, value) and the last zxid. Each of
-/// these two sections has its own checksum and end marker.
+/// Returns whether a snapshot's nodes are followed by a digest (zxid, version, value) and the last zxid. Each of these
+/// two sections has its own checksum and end marker.
 fn is_whole(snapshot: &[u8]) -> bool {
     const END: &[u8] = b"\0\0\0\x01/";
     let last_zxid = 8 + 8 + END.len();

@@ -1,4 +1,4 @@
-//! Sends invalid data to the ports between servers.
+//! Sends invalid data to the server-to-server ports.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -43,7 +43,7 @@ pub(super) fn noise(len: usize) -> Vec<u8> {
     std::iter::repeat_with(next).take(len).collect()
 }
 
-/// Returns the header of a packet from a learner: its type, a zxid, and the length of its data.
+/// Returns a learner packet header: the packet type, a zxid and the data length.
 pub(super) fn head(kind: i32, len: i32) -> Vec<u8> {
     [&kind.to_be_bytes()[..], &0i64.to_be_bytes(), &len.to_be_bytes()].concat()
 }

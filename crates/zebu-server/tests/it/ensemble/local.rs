@@ -31,7 +31,7 @@ fn sessions(members: &Members, number: usize) -> (u32, u32) {
     (count("zk_global_sessions"), count("zk_local_sessions"))
 }
 
-/// Returns the zxid of the last transaction that a member has applied.
+/// Returns the zxid of a member's last applied transaction.
 fn zxid(members: &Members, number: usize) -> String {
     let answer = members.word(number, "srvr");
     let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: "));

@@ -13,7 +13,7 @@ use zebu_server::{Config, Server, StartError};
 use crate::support::ports::free_port;
 use crate::support::{self, Client, Handshake, until};
 
-/// Function that changes the configuration of each member before it starts.
+/// Adjusts each member's configuration before the member starts.
 pub(crate) type Configure = Box<dyn Fn(&mut Config)>;
 
 /// The members of an ensemble, running or stopped. Voters are numbered from 1, followed by the observers.
@@ -113,7 +113,7 @@ impl Members {
         self.members[number - 1].dir.path()
     }
 
-    /// Returns this member's line in the ensemble configuration, with the role of voter.
+    /// Returns the ensemble configuration line that lists this member as a voter.
     pub(crate) fn line(&self, number: usize) -> String {
         let addresses = self.addresses(number);
         let client = self.members[number - 1].client;
@@ -125,7 +125,7 @@ impl Members {
         self.members[number - 1].server.is_some()
     }
 
-    /// Returns the numbers of all members.
+    /// Returns all member numbers.
     pub(crate) fn all(&self) -> impl Iterator<Item = usize> + use<> {
         1..=self.members.len()
     }
@@ -191,7 +191,7 @@ impl Members {
         self.members[number - 1].server.take().unwrap().stop();
     }
 
-    /// Returns the address of the member's client port.
+    /// Returns the member's client address.
     pub(crate) fn address(&self, number: usize) -> SocketAddr {
         self.members[number - 1].client
     }
@@ -215,7 +215,7 @@ impl Members {
         &self.membership.members[&Sid(i64::try_from(number).unwrap())].addresses[0]
     }
 
-    /// Deletes all files of a stopped member.
+    /// Deletes all of a stopped member's files.
     pub(crate) fn wipe(&self, number: usize) {
         let member = &self.members[number - 1];
         assert!(member.server.is_none(), "{number} is running");
@@ -229,7 +229,7 @@ impl Members {
         names.collect()
     }
 
-    /// Connects a client with a new session as soon as the member serves clients.
+    /// Waits for the member to serve clients, then connects a client with a new session.
     pub(crate) fn client(&self, number: usize, timeout_ms: i32) -> Client {
         let mut client = None;
         until(&format!("{number} serves a client"), || {
@@ -244,7 +244,7 @@ impl Members {
         support::word(self.address(number), word.as_bytes())
     }
 
-    /// Returns the member's value for `key` in the reply to `mntr`. `key` does not include the prefix `zk_`.
+    /// Returns the value of `key` in the member's `mntr` output. Pass `key` without the `zk_` prefix.
     pub(crate) fn value(&self, number: usize, key: &str) -> Option<String> {
         let answer = self.word(number, "mntr");
         let mut lines = answer
@@ -253,7 +253,7 @@ impl Members {
         lines.find_map(|(found, value)| (found == key).then(|| value.to_owned()))
     }
 
-    /// Returns the member's mode according to `srvr`, or `None` if the member does not serve clients.
+    /// Returns the member's mode as reported by `srvr`, or `None` if the member is not serving clients.
     pub(crate) fn mode(&self, number: usize) -> Option<String> {
         self.members[number - 1].server.as_ref()?;
         let answer = self.word(number, "srvr");
@@ -261,7 +261,7 @@ impl Members {
         Some(mode.to_owned())
     }
 
-    /// Waits until the member has this mode.
+    /// Waits until the member is in the given mode.
     pub(crate) fn until_mode(&self, number: usize, mode: &str) {
         until(&format!("{number} is {mode}"), || {
             self.mode(number).as_deref() == Some(mode)
@@ -276,7 +276,7 @@ impl Members {
         });
     }
 
-    /// Waits until all running members serve clients, and returns the leader.
+    /// Waits until all running members are serving clients, and returns the leader.
     pub(crate) fn leader(&self) -> usize {
         let mut leader = None;
         until("all members serve clients and one leads", || {

@@ -1,4 +1,4 @@
-//! Tests several servers in one process from the point of view of their clients.
+//! Tests several servers in one process, from their clients' point of view.
 
 mod catching_up;
 mod full_disk;
@@ -24,7 +24,7 @@ mod code {
     pub(super) const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 }
 
-/// Body of a request without content.
+/// An empty request body.
 const EMPTY_BODY: &[u8] = b"";
 
 /// Sends an exists request for a node, and returns the error code.

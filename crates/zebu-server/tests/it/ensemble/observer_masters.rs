@@ -17,7 +17,7 @@ use crate::support::{Client, connect, op, path, until};
 
 const LONG_MS: i32 = 60_000;
 const EPHEMERAL: i32 = 1;
-/// Server id of the observer. The three voters have lower ids.
+/// The observer's server id. The three voters have lower ids.
 const OBSERVER: usize = 4;
 
 /// Starts one observer and three voters. The voters accept observers on a separate port.
@@ -99,7 +99,7 @@ fn an_observer_learns_from_a_follower() {
     }
 }
 
-/// Many clients of the observer and of its master send requests at the same time. Each must receive its own replies.
+/// Many clients send requests at once, some to the observer and some to its master. Each must receive its own replies.
 #[test]
 fn many_clients_receive_their_own_replies() {
     let members = start(|_| {});
@@ -292,7 +292,7 @@ fn an_observer_receives_a_result_for_every_forwarded_request() {
 
 const SESSION: SessionId = SessionId(7);
 
-/// Encodes a client request in the form in which an observer forwards it.
+/// Encodes a client request the way an observer forwards it.
 fn request(xid: i32, op: i32) -> Vec<u8> {
     LearnerMessage::Request {
         session: SESSION,
@@ -366,7 +366,7 @@ fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
         client.call(op::SET_DATA, &crate::support::set_data("/x", b"newer")).err,
         code::OK
     );
-    // The observer forwards the older write only now.
+    // Only now does the observer forward the older write.
     observer
         .write_all(&forward(1, op::SET_DATA, &crate::support::set_data("/x", b"older")))
         .unwrap();

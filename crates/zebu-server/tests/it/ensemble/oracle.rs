@@ -1,5 +1,4 @@
-//! Tests ensembles of two servers, in which an oracle can permit one server to continue without the other
-//! (`oraclePath`).
+//! Tests two-server ensembles, in which an oracle can allow one server to continue without the other (`oraclePath`).
 
 use std::fs;
 
@@ -8,7 +7,8 @@ use tempfile::TempDir;
 use super::members::Members;
 use super::{code, exists};
 
-/// Starts two servers. Returns them and the directory with their oracle files, which all contain `answer`.
+/// Starts two servers. Returns them along with the directory holding their oracle files, each of which contains
+/// `answer`.
 fn two(answer: &str) -> (Members, TempDir) {
     let oracles = tempfile::tempdir().unwrap();
     for number in 1..=2 {

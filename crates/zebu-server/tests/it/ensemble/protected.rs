@@ -1,4 +1,4 @@
-//! Tests ensembles that protect the connections between their servers with TLS and SASL.
+//! Tests ensembles that protect server-to-server connections with TLS and SASL.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ fn pass_a_write(members: &Members, from: usize, to: usize, node: &str) {
 /// Returns whether a server refuses plain-text connections from other servers.
 fn refuses_plain_text(address: SocketAddr) -> bool {
     let mut socket = connect(address);
-    // Send bytes that are neither TLS nor a normal first message to the election port or the quorum port.
+    // Send the election or quorum port bytes that are neither TLS nor a normal first message.
     let _ = socket.write_all(&[0, 0, 0, 11, 0, 0, 0, 0]);
     matches!(socket.read(&mut [0]), Ok(0) | Err(_))
 }
@@ -73,7 +73,7 @@ fn all_ports_between_servers_use_tls() {
     pass_a_write(&members, leader, 4, "/after-its-return");
 }
 
-/// A client that creates one node after another. It connects to any member that accepts it.
+/// A client that keeps creating nodes, connecting to any member that will accept it.
 struct Writer {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<String>>,
@@ -114,8 +114,8 @@ impl Writer {
     }
 }
 
-/// Does a rolling restart of the ensemble for each of these configurations while a client writes. All acknowledged
-/// writes must survive.
+/// Performs a rolling restart into each configuration in turn while a client is writing. All acknowledged writes must
+/// survive.
 fn change_under_writes(steps: Vec<Configure>) {
     let mut members = Members::start(3, |_| {});
     let writer = Writer::start(members.all().map(|number| members.address(number)).collect());
@@ -256,8 +256,8 @@ fn ensemble_begins_to_authenticate_one_server_at_a_time_under_writes() {
     change_under_writes(steps.map(step).into());
 }
 
-/// Starts an ensemble that requires SASL between servers. The third member must fail to join with the configuration
-/// from `configure`, and then succeed with the correct configuration.
+/// Starts an ensemble that requires SASL between servers. The third member must fail to join when configured by
+/// `configure`, then succeed once configured correctly.
 fn refuse_to_join(configure: impl FnOnce(&Path) -> Configure) {
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::with_observers(3, 0, authenticate(jaas(dir.path(), "secret"), true, true));

@@ -71,7 +71,7 @@ fn read_only_clients_are_served_without_a_quorum() {
     assert_eq!(back.call(op::CLOSE_SESSION, EMPTY_BODY).err, code::OK);
     assert_eq!(back.reply(), None);
 
-    // Clients that want to write and clients with global sessions are refused, so that they look for another server.
+    // Read-write clients and clients with global sessions are refused, so that they look for another server.
     assert!(Client::shake_hands(address, &Handshake::new(LONG_MS)).is_none());
     assert!(global.renew(address).is_none());
     let wants_to_read = Handshake {

@@ -15,8 +15,8 @@ const BAD_VERSION: i32 = -103;
 const BAD_ARGUMENTS: i32 = -8;
 const NO_AUTH: i32 = -102;
 
-/// Encodes the body of a reconfig request: joining members, leaving members, the complete new list of members, and the
-/// version of the configuration that the change is based on.
+/// Encodes a reconfig request body: joining members, leaving members, the complete new member list, and the
+/// configuration version that the change is based on.
 fn change(joining: Option<&str>, leaving: Option<&str>, members: Option<&str>, version: i64) -> Vec<u8> {
     let text = |text: Option<&str>| text.map_or_else(|| (-1i32).to_be_bytes().to_vec(), support::string);
     [
@@ -51,7 +51,7 @@ impl Drop for End<'_> {
     }
 }
 
-/// Starts an ensemble of the first three of `count` servers. The other servers are not part of it yet.
+/// Starts an ensemble made up of the first three of `count` servers. The rest are not members yet.
 fn three_of(count: usize) -> Members {
     let mut members = Members::changing(count, 3, |config| {
         config.auth.skip_acl = true;
@@ -90,8 +90,7 @@ fn an_ensemble_grows_and_replaces_its_leader_under_load() {
                         assert_eq!(reply.err, code::OK);
                         acknowledged.lock().unwrap().push(number);
                     }
-                    // The write may have been applied although there was no reply, so use another name for the next
-                    // node.
+                    // The write may have been applied even without a reply, so give the next node a different name.
                     None => client = None,
                 }
             }
@@ -214,7 +213,7 @@ fn all_members_are_replaced_at_once() {
 fn a_server_moves_to_other_ports() {
     let mut members = three_of(4);
     let follower = members.follower();
-    // The follower keeps its id, but moves to the ports of the fourth server, which is not running.
+    // The follower keeps its id but takes over the fourth server's ports. That server is not running.
     let (old, new) = (members.address(follower), members.address(4));
     let line = members.line(4).replace("server.4", &format!("server.{follower}"));
     let mut client = members.client(members.leader(), 30_000);

@@ -12,13 +12,13 @@ use super::{code, exists, resume_handshake};
 use crate::support::certificates::Authority;
 use crate::support::{Client, Handshake, create, op, path, set_data, until};
 
-/// Timeout of sessions that must not expire.
+/// Timeout for sessions that must not expire.
 const LONG_MS: i32 = 60_000;
 /// Timeout for sessions that are meant to expire. It is long enough for the client to send a few requests first.
 const SHORT_MS: i32 = 3000;
 const EPHEMERAL: i32 = 1;
 
-/// Resumes a session on one of the members as soon as that member serves clients.
+/// Resumes a session on a member as soon as that member is serving clients.
 fn resume(members: &Members, client: &Client, number: usize) -> Client {
     let mut back = None;
     until("the session is resumed", || {
@@ -33,7 +33,7 @@ fn try_exists(members: &Members, number: usize, node: &str) -> Option<i32> {
     let mut witness = Client::shake_hands(members.address(number), &Handshake::new(LONG_MS))?;
     witness.try_send(op::EXISTS, &path(node)).ok()?;
     let err = witness.reply()?.err;
-    // Close the session, so that it does not stay open on the server.
+    // Close the session so that it does not linger on the server.
     witness.try_send(op::CLOSE_SESSION, b"").ok()?;
     witness.reply()?;
     Some(err)
@@ -145,7 +145,7 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     // The client's previous connection. It stays open until the next one is established.
     let mut before = None;
     for at in 0..MOVES {
-        // Sometimes, the client reconnects to the same member.
+        // The client sometimes reconnects to the same member.
         let number = 1 + at * at % 4;
         let Some(mut client) = Client::shake_hands(members.address(number), &resume_handshake(session)) else {
             continue;
@@ -261,13 +261,13 @@ fn a_stopping_leader_reports_committed_writes_to_its_followers() {
     check_last_reports(|_| {});
 }
 
-/// With TLS, the node thread does not send the last commits itself, but leaves this to another thread.
+/// With TLS, the node thread leaves sending the last commits to another thread.
 #[test]
 fn a_stopping_leader_reports_committed_writes_to_its_followers_by_tls() {
     check_last_reports(encrypt(&Authority::new().issue("127.0.0.1")));
 }
 
-/// Stops the leader while clients of a follower write. Every write that was committed must have been acknowledged.
+/// Stops the leader while a follower's clients are writing. Every committed write must have been acknowledged.
 fn check_last_reports(configure: impl Fn(&mut Config) + 'static) {
     const CLIENTS: usize = 8;
     let mut members = Members::start(3, move |config| {
@@ -305,7 +305,7 @@ fn check_last_reports(configure: impl Fn(&mut Config) + 'static) {
 fn a_client_that_connects_during_an_election_waits_for_its_end() {
     let mut members = Members::start(2, |_| {});
     let mut is_served = false;
-    // On a busy machine, an election may take too long, so make several attempts.
+    // On a busy machine, an election may take too long, so try several times.
     for _ in 0..20 {
         members.stop(2);
         until("the remaining member has lost its leader", || members.mode(1).is_none());

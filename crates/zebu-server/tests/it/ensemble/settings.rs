@@ -1,4 +1,4 @@
-//! Tests settings of ensemble members.
+//! Tests ensemble member settings.
 
 use std::net::TcpListener;
 use std::num::NonZeroU32;
@@ -141,7 +141,7 @@ fn opening_a_busy_election_port_is_retried() {
     assert!(members.try_to_run(1).is_err(), "the port is tried only once");
     members.configure(|config| config.ensemble.connections.election_port_bind_retry = None);
     members.run(2);
-    // Depending on the timing, the port is already free at the first attempt, or the server has to try again.
+    // Depending on timing, the server either finds the port free on its first attempt or has to retry.
     let freeing = std::thread::spawn(move || drop(taken));
     members.run(1);
     freeing.join().unwrap();

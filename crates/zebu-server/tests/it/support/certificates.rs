@@ -25,7 +25,8 @@ impl Authority {
         Self { issuer, dir }
     }
 
-    /// Issues a new certificate for `name`. Creates a key store with it, and a trust store with only this authority.
+    /// Issues a new certificate for `name`. Creates a key store containing it, and a trust store containing only this
+    /// authority.
     pub(crate) fn issue(&self, name: &str) -> Issued {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -39,13 +40,13 @@ impl Authority {
         }
     }
 
-    /// Returns the path of the file with this authority's own certificate.
+    /// Returns the path to this authority's own certificate file.
     pub(crate) fn trusted(&self) -> PathBuf {
         self.dir.path().join("trusted.pem")
     }
 }
 
-/// Paths of the key store and the trust store of one server or client.
+/// Key store and trust store paths for one server or client.
 #[derive(Clone)]
 pub(crate) struct Issued {
     pub(crate) key_store: PathBuf,
@@ -53,7 +54,7 @@ pub(crate) struct Issued {
 }
 
 impl Issued {
-    /// Sets the key store and the trust store in `settings`. All other settings stay the same.
+    /// Sets the key store and trust store in `settings`, leaving the other settings unchanged.
     pub(crate) fn apply(&self, settings: &mut TlsSettings) {
         settings.key_store = Some(file(&self.key_store));
         settings.trust_store = Some(file(&self.trust_store));

@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-/// Time limit for every wait. If it is exceeded, the test fails.
+/// Timeout for every wait. Exceeding it fails the test.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Operation codes.
@@ -28,7 +28,7 @@ pub(crate) mod op {
     pub(crate) const CLOSE_SESSION: i32 = -11;
 }
 
-/// A reply: its header and its body.
+/// A reply's header and body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) xid: i32,
@@ -42,7 +42,7 @@ pub(crate) struct Reply {
 pub(crate) struct Handshake {
     pub(crate) last_zxid_seen: i64,
     pub(crate) timeout_ms: i32,
-    /// Id of the session to resume, or 0 for a new session.
+    /// Session id to resume, or 0 for a new session.
     pub(crate) session: i64,
     pub(crate) password: Vec<u8>,
     pub(crate) may_be_read_only: bool,
@@ -75,7 +75,7 @@ impl Handshake {
 /// A connection to a server, with its session.
 pub(crate) struct Client {
     pub(crate) socket: TcpStream,
-    /// Id of the session, or 0 if the server refused it.
+    /// Session id, or 0 if the server refused the session.
     pub(crate) session: i64,
     pub(crate) password: Vec<u8>,
     /// The timeout granted by the server.
@@ -118,7 +118,7 @@ pub(crate) fn read_all(socket: &mut TcpStream) -> String {
     answer
 }
 
-/// Waits until `holds` returns `true`. A server or another thread must cause the change.
+/// Waits until `holds` returns `true`. Relies on a server or another thread to make the condition true.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
@@ -284,7 +284,7 @@ pub(crate) fn watch(path: &str) -> Vec<u8> {
     body
 }
 
-/// Returns the body of a setData request that accepts any version of the node.
+/// Returns the body of a setData request that matches any node version.
 pub(crate) fn set_data(path: &str, data: &[u8]) -> Vec<u8> {
     let mut body = string(path);
     body.extend(buffer(data));

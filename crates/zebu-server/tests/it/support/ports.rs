@@ -11,7 +11,7 @@ const COUNT: u32 = 20_000;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// Returns a loopback port on which no server listens. Concurrent test processes begin their search at different ports.
+/// Returns a loopback port that nothing is listening on. Concurrent test processes start searching at different ports.
 pub(crate) fn free_port() -> u16 {
     let start = process::id().wrapping_mul(97);
     for _ in 0..COUNT {
