@@ -12,7 +12,7 @@ use crate::{Disk, Store, StoreError};
 /// One of the two files that contain an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EpochFile {
-    /// The highest epoch that this server has accepted from a leader. The server never follows a leader of a lower
+    /// The highest epoch that this server has accepted from a leader. The server never follows a leader with a lower
     /// epoch.
     Accepted,
     /// The epoch of the last leader whose history this server has adopted.
@@ -28,8 +28,7 @@ impl EpochFile {
     }
 }
 
-/// The epochs of a server. `current` is never higher than `accepted`, and never lower than the epoch of the last
-/// transaction.
+/// A server's epochs. `current` is never higher than `accepted`, and never lower than the last transaction's epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Epochs {
     /// [`EpochFile::Accepted`]
@@ -62,10 +61,10 @@ impl Store {
     /// Reads both epochs at startup. `last` is the last transaction on disk. If an epoch file is missing, its value is
     /// derived from the other data. A file that contradicts the data is an error.
     ///
-    /// The data may belong to a later epoch than `currentEpoch`. Java ZooKeeper logs the history of a new leader, or
-    /// writes the leader's whole tree, before it updates `currentEpoch`. A crash in between may leave only the
-    /// beginning of that history. This server must then use the epoch of its last transaction. If it claimed the new
-    /// leader's epoch, it could win an election against servers that have the whole history (ZOOKEEPER-4643).
+    /// The data may belong to a later epoch than `currentEpoch`. Java ZooKeeper logs a new leader's history, or writes
+    /// the leader's whole tree, before it updates `currentEpoch`. A crash in between may leave only the beginning of
+    /// that history. This server must then use the epoch of its last transaction. If it claimed the new leader's epoch,
+    /// it could win an election against servers that have the whole history (ZOOKEEPER-4643).
     ///
     /// # Errors
     /// If the files contradict the data or each other, cannot be read, or cannot be written.
@@ -118,13 +117,13 @@ impl Shared {
         self.read_epoch_in(file.name())
     }
 
-    /// Reads the epoch in the file with this name. Returns `None` if the file does not exist.
+    /// Reads the epoch from the file `name`. Returns `None` if the file does not exist.
     pub(crate) fn read_epoch_in(&self, name: &str) -> Result<Option<Epoch>, StoreError> {
         let path = self.snapshot_dir.join(name);
         let Some(number) = read_number(&*self.disk, &path)? else {
             return Ok(None);
         };
-        // With `db.autocreate=false`, a Java server with no data uses zxid -1, and so writes epoch -1 to the file.
+        // With `db.autocreate=false`, a Java server with no data uses zxid -1, so it writes -1 to its epoch files.
         let number = if number == -1 { 0 } else { number };
         match u32::try_from(number) {
             Ok(epoch) => Ok(Some(Epoch(epoch))),
@@ -137,8 +136,9 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so one sync of the directory covers both files. After a power
-        // failure, each is correct without the other, because the history of the epoch is already durable.
+        // Clients are waiting for the new leader, so sync the directory only once for `currentEpoch` and
+        // `zebu.expected-log`. If a power failure preserves only one of the two updates, that file is still correct,
+        // because the epoch's history is already durable.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;

@@ -15,8 +15,8 @@ use crate::recover::SinkError;
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The operating system reported an error for a file operation. After a failed write or sync of the log, the log
-    /// cannot be used again: see [`crate::LogWriter`].
+    /// The operating system reported an error for a file operation. Once a log write or sync has failed, the log cannot
+    /// be used again: see [`crate::LogWriter`].
     #[error("cannot {action} {}: {source}. {}", path.display(), remedy(source))]
     Io {
         /// The operation that failed, as a verb.
@@ -36,7 +36,7 @@ pub enum StoreError {
         /// Path of the missing `version-2` directory.
         path: PathBuf,
     },
-    /// Another server uses this directory.
+    /// Another server is using this directory.
     #[error("{} is held by another process: two servers must never share a data directory", path.display())]
     Locked {
         /// Path of the lock file.
@@ -79,7 +79,7 @@ pub enum StoreError {
     Snapshot {
         /// Path of the snapshot file.
         path: PathBuf,
-        /// Problem with the snapshot.
+        /// What is wrong with the snapshot.
         problem: SnapshotProblem,
     },
     /// There are snapshots, but none can be loaded.
@@ -90,7 +90,7 @@ pub enum StoreError {
     NoUsableSnapshot {
         /// Number of snapshots that were tried.
         tried: usize,
-        /// Problem with the newest snapshot.
+        /// Why the newest snapshot could not be loaded.
         newest: Box<Self>,
     },
     /// A snapshot is damaged and an older one can be loaded, but the log lacks transactions between the two.
@@ -99,7 +99,7 @@ pub enum StoreError {
         replacement(damaged)
     )]
     SnapshotLost {
-        /// Problem with the damaged snapshot.
+        /// What is wrong with the damaged snapshot.
         damaged: Box<Self>,
         /// Zxid of the damaged snapshot.
         zxid: Zxid,
@@ -144,7 +144,7 @@ pub enum StoreError {
         /// The sink's error.
         source: Arc<SinkError>,
     },
-    /// All files were read without an error, but the recovery sink reports that the resulting state is incomplete.
+    /// All files were read successfully, but the recovery sink reports that the resulting state is incomplete.
     #[error(
         "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other members \
          are well, empty this directory and let the leader fill it",
@@ -161,10 +161,10 @@ pub enum StoreError {
     /// A file that should contain a number contains something else.
     #[error("{} does not contain a number: correct the file, or restore it from a copy", path.display())]
     NotANumber {
-        /// Path of the file without a number.
+        /// Path of the invalid file.
         path: PathBuf,
     },
-    /// A file passed to a tool does not have the name of a log or a snapshot.
+    /// A file passed to a tool is not named like a log file or a snapshot.
     #[error("{} has neither the name of a log (log.<hex>) nor of a snapshot (snapshot.<hex>, .gz, .snappy)", path.display())]
     Name {
         /// Path of the file with the invalid name.
@@ -181,17 +181,17 @@ pub enum StoreError {
         path: PathBuf,
         /// The epoch in that file.
         found: Epoch,
-        /// The source of the later epoch: the log or `currentEpoch`.
+        /// Where the later epoch was found: the log or `currentEpoch`.
         reason: &'static str,
         /// The later epoch.
         wanted: Epoch,
     },
-    /// The log cannot be truncated to the given zxid with the files on this disk. Nothing has been changed.
+    /// The files on disk do not allow the log to be truncated to the given zxid. Nothing was changed.
     #[error("cannot truncate the log to {to}: {reason}. Take a snapshot from the leader instead")]
     TruncateImpossible {
-        /// The requested last transaction of the log.
+        /// The zxid to which the log was to be truncated.
         to: Zxid,
-        /// Reason why the log cannot be truncated.
+        /// Why the log cannot be truncated.
         reason: &'static str,
     },
 }
@@ -206,7 +206,7 @@ impl StoreError {
     }
 }
 
-/// Returns advice for the operator about an error from the operating system.
+/// Returns advice for the operator on how to fix an operating system error.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         _ if is_out_of_space(error) => "Free space on that disk and start again",
@@ -296,7 +296,7 @@ pub enum LogProblem {
     /// The body is too short to contain a zxid.
     #[error("a record without a transaction")]
     NoTransaction,
-    /// The zxid of the first transaction differs from the zxid in the file name.
+    /// The first transaction's zxid differs from the one in the file name.
     #[error("file name and first transaction {0} differ")]
     Name(Zxid),
     /// Transactions are missing before the transaction with this zxid.
@@ -366,13 +366,13 @@ pub enum SnapshotProblem {
     TooLong {
         /// Offset of the record, in uncompressed bytes.
         offset: u64,
-        /// Maximum length of a record, in bytes.
+        /// Maximum record length, in bytes.
         limit: usize,
     },
     /// The file cannot be decompressed.
     #[error("cannot be decompressed: {0}")]
     Compression(Arc<io::Error>),
-    /// The recovery sink refused the contents.
+    /// The recovery sink rejected the snapshot's contents.
     #[error("invalid contents at byte {offset}: {source}")]
     Rejected {
         /// Offset of the record, in uncompressed bytes.

@@ -6,7 +6,7 @@ use zebu_proto::Zxid;
 
 use crate::{Disk, RecoverySink, Sections, StoreError, snapshot};
 
-/// Subdirectory of `dataDir` and `dataLogDir` that contains the files. The number is the version of the format.
+/// Subdirectory of `dataDir` and `dataLogDir` that holds the data files. The number is the format version.
 pub(crate) const VERSION_DIR: &str = "version-2";
 /// Prefix for files that are still being written. Leftovers from interrupted writes are removed when a store is opened.
 /// A suffix would not hide such files from a Java server, which reads every file whose name begins with `log.` or
@@ -27,7 +27,7 @@ pub(crate) const LOCK_FILE: &str = "zebu.lock";
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
 /// File that names the log file recovery expects to find. See `log/newest.rs`.
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
-/// File that exists while a leader replaces lost data. See `refill.rs`.
+/// Marker file that exists while the server is receiving its lost data from a leader. See `refill.rs`.
 pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
 
 const LOG_PREFIX: &str = "log.";
@@ -35,7 +35,7 @@ const SNAPSHOT_PREFIX: &str = "snapshot.";
 const CUT_PREFIX: &str = "cut-from-";
 const CUT_INFIX: &str = "-at-";
 
-/// Compression of a snapshot file. The whole file is a single compressed stream.
+/// How a snapshot file is compressed. The whole file is a single compressed stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Compression {
     /// Uncompressed.
@@ -43,7 +43,7 @@ pub enum Compression {
     None,
     /// `.gz`
     Gz,
-    /// `.snappy`, in the stream format of the Xerial library.
+    /// `.snappy`, in the Xerial library's stream format.
     Snappy,
 }
 
@@ -74,11 +74,11 @@ pub struct SnapshotFile {
     /// The last transaction guaranteed to be in the snapshot, taken from the file name. The snapshot may also contain
     /// later transactions.
     pub zxid: Zxid,
-    /// Compression, taken from the file name.
+    /// Compression method, taken from the file name.
     pub compression: Compression,
     /// Path of the file.
     pub path: PathBuf,
-    /// Length in bytes of the stored file, which may be compressed.
+    /// Size on disk in bytes, after any compression.
     pub len: u64,
 }
 
@@ -86,7 +86,7 @@ impl LogFile {
     /// Returns the properties of a log file. Meant for tools, so the file may be in any directory.
     ///
     /// # Errors
-    /// If the file name is not that of a log file, or the file cannot be read.
+    /// If the file is not named like a log file, or cannot be read.
     pub fn at(disk: &dyn Disk, path: &Path) -> Result<Self, StoreError> {
         let first = file_name(path).and_then(parse_log_name);
         Ok(Self {
@@ -101,7 +101,7 @@ impl SnapshotFile {
     /// Returns the properties of a snapshot file. Meant for tools, so the file may be in any directory.
     ///
     /// # Errors
-    /// If the file name is not that of a snapshot, or the file cannot be read.
+    /// If the file is not named like a snapshot, or cannot be read.
     pub fn at(disk: &dyn Disk, path: &Path) -> Result<Self, StoreError> {
         let parsed = file_name(path).and_then(parse_snapshot_name);
         let (zxid, compression) = parsed.ok_or_else(|| StoreError::Name { path: path.into() })?;
@@ -113,8 +113,8 @@ impl SnapshotFile {
         })
     }
 
-    /// Returns whether the file has the name of a complete snapshot. An interrupted server may leave snapshots with
-    /// temporary names.
+    /// Returns whether the snapshot has its final name. An interrupted server may leave snapshots under temporary
+    /// names.
     pub(crate) fn has_final_name(&self) -> bool {
         file_name(&self.path) == Some(&*snapshot_name(self.zxid, self.compression))
     }
@@ -127,7 +127,7 @@ impl SnapshotFile {
     }
 
     /// Returns whether an early version of zebu (format 1) received this snapshot from a leader, but was interrupted
-    /// while it removed the older files.
+    /// while removing the older files.
     pub(crate) fn is_half_installed(&self) -> bool {
         file_name(&self.path).is_some_and(|name| name.ends_with(INSTALL_SUFFIX_1))
     }
@@ -161,12 +161,12 @@ pub(crate) fn log_name(first: Zxid) -> String {
     format!("{LOG_PREFIX}{:x}", first.0)
 }
 
-/// Returns the file name of a snapshot: `snapshot.<hex>`, followed by the suffix for the compression.
+/// Returns a snapshot's file name: `snapshot.<hex>`, followed by the compression suffix.
 pub(crate) fn snapshot_name(zxid: Zxid, compression: Compression) -> String {
     format!("{SNAPSHOT_PREFIX}{:x}{}", zxid.0, compression.suffix())
 }
 
-/// Temporary name of the file `name` while it is being written.
+/// Returns the temporary name that the file `name` has while it is being written.
 pub(crate) fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}")
 }
@@ -183,8 +183,7 @@ pub(crate) fn cut_name(first: Zxid, offset: u64) -> String {
     format!("{CUT_PREFIX}{}{CUT_INFIX}{offset}", log_name(first))
 }
 
-/// Parses a name created by [`cut_name`]. Returns the first transaction of the log file from which the bytes were
-/// removed.
+/// Parses a name created by [`cut_name`]. Returns the first zxid of the log file that the bytes were removed from.
 pub(crate) fn parse_cut_name(name: &str) -> Option<Zxid> {
     let (log, _) = name.strip_prefix(CUT_PREFIX)?.split_once(CUT_INFIX)?;
     parse_log_name(log)

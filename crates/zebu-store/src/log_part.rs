@@ -229,7 +229,8 @@ mod tests {
         .to_vec()
     }
 
-    /// Writes one log file for each range. Each file continues the history after the given transaction.
+    /// Creates a store with one log file per entry. Each entry gives the zxid that precedes the file and the range of
+    /// zxids in it.
     fn store(files: &[(i64, std::ops::RangeInclusive<i64>)]) -> Store {
         let store = Store::open(Arc::new(SimDisk::new(1)), StoreOptions::new("/data")).unwrap();
         for (before, zxids) in files {

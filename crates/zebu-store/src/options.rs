@@ -1,4 +1,4 @@
-//! Options of a store.
+//! Store options.
 
 use std::path::PathBuf;
 
@@ -13,19 +13,19 @@ pub struct StoreOptions {
     pub log_dir: PathBuf,
     /// `preAllocSize`, in bytes (Java's unit is KiB): a log file grows in steps of this size. 0 disables preallocation.
     pub prealloc_bytes: u64,
-    /// `forceSync`: whether a flush waits until the data is on disk. If false, a power failure can lose acknowledged
-    /// writes.
+    /// `forceSync`: whether a flush waits until the data is on disk. If false, acknowledged writes can be lost in a
+    /// power failure.
     pub force_sync: bool,
     /// `snapshot.compression.method`: how new snapshots are compressed. Existing snapshots are readable regardless of
     /// this setting.
     pub compression: Compression,
-    /// `txnLogSizeLimitInKb`, in bytes: a log file above this size is closed after a flush. 0 means no limit.
+    /// `txnLogSizeLimitInKb`, in bytes: a log file larger than this is closed after a flush. 0 means no limit.
     pub log_size_limit_bytes: u64,
     /// `serializeLastProcessedZxid.enabled`: whether to write the last processed zxid at the end of snapshots, as
     /// release 3.9 does.
     pub write_last_zxid_section: bool,
-    /// Maximum length of a log record or znode, in bytes. Longer ones are treated as damage, which bounds the memory
-    /// used for reading.
+    /// Maximum length of a log record or znode, in bytes. Anything longer is treated as damage, which bounds memory use
+    /// while reading.
     pub record_bytes_max: usize,
     /// `snapshot.trust.empty`: whether to replay a log onto an empty tree if there is no snapshot.
     pub trust_empty: bool,
@@ -37,7 +37,7 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
-    /// Creates options with Java's defaults, and with snapshots and logs under `data_dir`.
+    /// Creates options with Java's defaults, storing both snapshots and logs under `data_dir`.
     pub fn new(data_dir: impl Into<PathBuf>) -> Self {
         let data_dir = data_dir.into();
         Self {

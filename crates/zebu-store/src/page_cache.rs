@@ -1,8 +1,8 @@
-//! Removes obsolete files from the operating system's page cache.
+//! Evicts obsolete files from the operating system's page cache.
 //!
-//! A server writes its files, but rarely reads them. The kernel would keep them in memory until it runs short: they
-//! would count toward a container's memory, and every write to the log would need pages that were not used recently.
-//! Such pages are slow to provide, especially in a virtual machine.
+//! A server rarely reads the files it writes, yet the kernel would keep them cached until memory runs low. They would
+//! count toward a container's memory usage, and every log write would need pages that have not been used recently. Such
+//! pages are slow to allocate, especially in a virtual machine.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -11,10 +11,10 @@ use zebu_proto::Zxid;
 
 use crate::Disk;
 
-/// The files that this store has finished writing, and that may still be in the page cache.
+/// Files that this store has finished writing and that may still be in the page cache.
 #[derive(Debug, Default)]
 pub(crate) struct CachedFiles {
-    /// Each file, with the last transaction that it contains.
+    /// Each file's last zxid and path.
     files: Mutex<Vec<(Zxid, PathBuf)>>,
 }
 
@@ -25,13 +25,14 @@ impl CachedFiles {
         files.push((last, path));
     }
 
-    /// Evicts the files that end before the snapshot at `snapshot`. The files that a restart reads stay in the cache.
+    /// Evicts the files whose last transaction is older than the zxid `snapshot`. Files needed for a restart stay in
+    /// the cache.
     pub(crate) fn evict_before(&self, disk: &dyn Disk, snapshot: Zxid) {
         let obsolete: Vec<_> = {
             let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
             files.extract_if(.., |(last, _)| *last < snapshot).collect()
         };
-        // The lock is released by now, so the log's writer does not wait for the kernel.
+        // The lock has already been released, so eviction does not block the log writer.
         for (_, path) in obsolete {
             disk.evict(&path);
         }
@@ -48,7 +49,7 @@ mod tests {
     use crate::sim_disk::SimDisk;
     use crate::{Sections, Store, StoreOptions};
 
-    /// Returns a transaction header, which is all that the log's writer looks at.
+    /// Returns a bare transaction header, which is all that the log writer looks at.
     fn txn(zxid: Zxid) -> Vec<u8> {
         let mut header = vec![0; 12];
         header.long(zxid.0);

@@ -1,8 +1,8 @@
 //! Deletes files made obsolete by newer snapshots.
 //!
-//! Source of the rule: `org.apache.zookeeper.server.PurgeTxnLog`. Java ZooKeeper checks only the last bytes of the
-//! snapshots that it keeps, so it may delete the only undamaged one. Zebu verifies all checksums of a snapshot before
-//! it deletes older ones.
+//! The purge rule comes from `org.apache.zookeeper.server.PurgeTxnLog`. Java ZooKeeper checks only the last bytes of
+//! the snapshots it keeps, so it may delete the only undamaged one. Zebu verifies all of a snapshot's checksums before
+//! deleting older snapshots.
 
 use std::path::PathBuf;
 
@@ -10,12 +10,12 @@ use zebu_proto::Zxid;
 
 use crate::{SnapshotFile, Store, StoreError, layout, snapshot};
 
-/// The deleted files.
+/// The files deleted by a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Purged {
-    /// Paths of the files.
+    /// Paths of the deleted files.
     pub paths: Vec<PathBuf>,
-    /// Total length of the files.
+    /// Total size of the deleted files.
     pub bytes: u64,
 }
 

@@ -1,8 +1,8 @@
 //! Recovers the state on disk: the newest undamaged snapshot, then every transaction after it.
 //!
-//! Recovery reads and verifies all files before it changes any of them. Then it truncates an incomplete record at
-//! the end of the log, and removes partial writes that a full disk left between complete records. Finally, it syncs
-//! every file that it read: after a crash of the process, the data may still be only in the operating system's cache.
+//! Recovery reads and verifies all files before it changes any of them. Then it truncates an incomplete record at the
+//! end of the log, and removes partial writes that a full disk left between complete records. Finally, it syncs every
+//! file it read, because after a process crash the data may still exist only in the page cache.
 //!
 //! Based on `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. Zebu deviates where Java ZooKeeper would
 //! skip unreadable data, or would refuse to start even though nothing was lost.
@@ -28,13 +28,13 @@ use crate::{
 /// Maximum number of snapshots to try, newest first. Same as in Java ZooKeeper.
 const SNAPSHOT_ATTEMPTS_MAX: usize = 100;
 
-/// The reason why a sink refuses data.
+/// The error that a sink returns when it rejects data.
 pub type SinkError = Box<dyn Error + Send + Sync>;
 
-/// Receives the state on disk. The calls come in this order: `begin`, sessions, ACL table, nodes (parents before
-/// children), digest, `loaded`, transactions in order, `end`.
+/// Receives the state recovered from disk. The calls come in this order: `begin`, sessions, ACL table, nodes (parents
+/// before children), digest, `loaded`, transactions in order, `end`.
 pub trait RecoverySink {
-    /// Resets the sink to an empty state. All data received earlier came from a damaged snapshot.
+    /// Resets the sink to an empty state. Any data received earlier came from a damaged snapshot.
     fn begin(&mut self);
 
     /// Receives a session with its timeout in milliseconds.
@@ -43,7 +43,7 @@ pub trait RecoverySink {
     /// If the session is invalid. Recovery then tries an older snapshot.
     fn session(&mut self, session: SessionId, timeout_ms: i32) -> Result<(), SinkError>;
 
-    /// Receives an entry of the ACL table.
+    /// Receives an ACL table entry.
     ///
     /// # Errors
     /// If the entry is invalid. Recovery then tries an older snapshot.
@@ -52,15 +52,15 @@ pub trait RecoverySink {
     /// Receives a node.
     ///
     /// # Errors
-    /// If the node is invalid, for example without a parent. Recovery then tries an older snapshot. An unknown ACL key
-    /// is valid: Java servers write the ACL table before the nodes, while clients continue to write.
+    /// If the node is invalid, for example because it has no parent. Recovery then tries an older snapshot. An unknown
+    /// ACL key is valid, because Java servers write the ACL table before the nodes while clients keep writing.
     fn node(&mut self, node: NodeRecord<'_>) -> Result<(), SinkError>;
 
     /// Receives the snapshot's digest, which may correspond to a later transaction than the one in the snapshot's file
     /// name.
     fn digest(&mut self, digest: SnapshotDigest);
 
-    /// Reports that the snapshot is complete and its checksums are correct. Not called if there is no snapshot.
+    /// Called once the snapshot is fully read and its checksums are verified. Not called if there is no snapshot.
     ///
     /// # Errors
     /// If the parts of the snapshot contradict each other. Recovery then tries an older snapshot.
@@ -68,13 +68,13 @@ pub trait RecoverySink {
         Ok(())
     }
 
-    /// Receives a transaction that follows the snapshot, both decoded and as the bytes in the log.
+    /// Receives a transaction that follows the snapshot, both decoded and as raw log bytes.
     ///
     /// # Errors
     /// If the transaction cannot be applied. Recovery then fails.
     fn txn(&mut self, record: TxnRecord, raw: &[u8]) -> Result<(), SinkError>;
 
-    /// Reports the end of the log.
+    /// Called at the end of the log.
     ///
     /// # Errors
     /// If the resulting state is incomplete. Recovery then fails without changing anything on disk.
@@ -102,14 +102,14 @@ pub struct Recovered {
     /// Incomplete writes that were removed from the end of the log.
     pub cuts: Vec<Cut>,
     /// Partial writes that were removed from between complete records. A Java server leaves them when its disk is full:
-    /// it writes only a part of its buffer, and later appends the whole buffer.
+    /// it writes only part of its buffer, and later appends the whole buffer.
     pub rejoined: Vec<Cut>,
     /// Whether the server must write a snapshot before anything else. This is the case if the directory was empty or
     /// contained only a log.
     pub needs_snapshot: bool,
     /// Whether the server may vote and lead. False if a database was expected ([`crate::StoreOptions::auto_create_db`])
-    /// but the directory is empty, or if a leader has replaced only part of the lost data ([`Store::set_refilling`]). A
-    /// leader must then send its state first.
+    /// but the directory is empty, or if a leader has restored only part of the server's lost data
+    /// ([`Store::set_refilling`]). The server must then receive a leader's state first.
     pub trustworthy: bool,
 }
 
@@ -135,8 +135,8 @@ impl Store {
     /// disk fails.
     pub fn recover(&self, sink: &mut dyn RecoverySink) -> Result<Recovered, StoreError> {
         let mut recovered = Recovered::default();
-        // Remove the marker file on every start, even if there is data. A leftover marker would allow a new database to
-        // be created if the data were later lost.
+        // Remove the `initialize` marker file at every startup, even if there is data. A leftover marker would allow a
+        // new database to be created if the data were later lost.
         let may_start_new = self.may_start_new()?;
         let mut lost = self.load_snapshot(sink, &mut recovered)?;
         let files = self.logs()?;
@@ -193,8 +193,8 @@ impl Store {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
         for candidate in self.snapshots()? {
-            // Incomplete snapshots do not count towards the limit, because a Java server on a full disk leaves one at
-            // each start.
+            // Incomplete snapshots do not count towards the attempt limit, because a Java server on a full disk leaves
+            // one behind every time it starts.
             if lost.iter().filter(|lost| !lost.is_unfinished).count() == SNAPSHOT_ATTEMPTS_MAX {
                 break;
             }
@@ -239,9 +239,9 @@ impl Store {
     /// lists the directory's incomplete snapshots.
     ///
     /// Usually, an incomplete snapshot comes from an interrupted server that still has its data in older files. This
-    /// directory has no older files, so the snapshot was the only copy of the data: either a backup that was copied
-    /// only in part, or a leader's tree whose end was lost. (Java ZooKeeper refuses this only for compressed snapshots,
-    /// and otherwise starts with an empty database.)
+    /// directory has no older files, so the snapshot was the only copy of the data: either a partially copied backup,
+    /// or a leader's tree whose end was lost. (Java ZooKeeper refuses this only for compressed snapshots, and otherwise
+    /// starts with an empty database.)
     ///
     /// Two kinds of incomplete snapshot are harmless here: the first snapshot of a new database, and a tree that a Java
     /// server was receiving from its first leader. In the second case the server never acknowledged the tree, so
@@ -262,7 +262,7 @@ impl Store {
     }
 
     /// Finishes replacing the data with `snapshot`. An early version of zebu (format 1) received this snapshot from a
-    /// leader, but was interrupted while it removed the older files. Since then, a Java server may have loaded the
+    /// leader, but was interrupted while removing the older files. Since then, a Java server may have loaded the
     /// snapshot and logged further transactions. If so, the log is kept. Otherwise, the old log is removed, as the
     /// interrupted server intended. Returns the log files to replay.
     fn complete_installation(
@@ -457,7 +457,8 @@ impl Store {
         self.options().log_dir.join("initialize")
     }
 
-    /// Returns whether an empty directory may become a new database. The marker file allows this for one start only.
+    /// Returns whether an empty directory may become a new database. The `initialize` marker file allows this for a
+    /// single startup.
     fn may_start_new(&self) -> Result<bool, StoreError> {
         let shared = self.shared();
         let marker = self.new_database_marker();
@@ -486,7 +487,7 @@ fn last_file(log: &LogIterator, snapshot: Option<&SnapshotFile>, dir: &Path) -> 
 /// Maximum number of bytes to hold in memory while copying.
 const COPY_BYTES: usize = 1 << 20;
 
-/// Copies a part of a log file into a new file.
+/// Copies part of a log file into a new file.
 fn copy(disk: &dyn Disk, reader: &LogFileReader, range: Range<u64>, path: &Path) -> Result<(), StoreError> {
     let write = |error| StoreError::io("write", path, error);
     if disk.exists(path).map_err(write)? {
@@ -507,7 +508,7 @@ fn copy(disk: &dyn Disk, reader: &LogFileReader, range: Range<u64>, path: &Path)
 struct Lost {
     zxid: Zxid,
     error: StoreError,
-    /// Whether the snapshot is incomplete, because writing it was interrupted.
+    /// Whether the snapshot is incomplete because of an interrupted write.
     is_unfinished: bool,
 }
 

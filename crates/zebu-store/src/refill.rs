@@ -1,12 +1,12 @@
-//! Remembers that a server has lost its data and has not yet received all of it again.
+//! Tracks whether a server that lost its data is still waiting to receive all of it from a leader.
 //!
-//! An empty directory shows by itself that the server must not vote. Once a leader's tree is installed, it no longer
-//! does. But the tree alone does not replace what the server acknowledged before the loss: the transactions after the
-//! tree, and the epoch of the leader, are still missing. If the server crashed now and then voted, it could help to
-//! elect a leader with an outdated history.
+//! An empty directory is enough to show that the server must not vote, but that evidence disappears once a leader's
+//! tree is installed. The tree alone does not restore everything the server acknowledged before the loss: the
+//! transactions after the tree and the leader's epoch are still missing. If the server crashed at this point and then
+//! voted, it could help elect a leader with an outdated history.
 //!
-//! The file `zebu.refilling` covers this time. It contains the epoch of the leader that sends the data. Java ZooKeeper
-//! does not remove the file, so it is void once `currentEpoch` is higher.
+//! The marker file `zebu.refilling` covers this window. It holds the epoch of the leader that is sending the data. Java
+//! ZooKeeper does not remove the marker, so it is ignored once `currentEpoch` is higher than that epoch.
 
 use zebu_proto::Epoch;
 
@@ -14,8 +14,8 @@ use crate::layout::REFILLING_FILE;
 use crate::{EpochFile, Store, StoreError};
 
 impl Store {
-    /// Durably records that this server is receiving its lost data from the leader of `epoch`, or with `None` that the
-    /// data is complete. In between, [`Store::recover`] reports the data as not trustworthy.
+    /// Durably records that this server is receiving its lost data from the leader of `epoch`. Pass `None` once the
+    /// data is complete. Until then, [`Store::recover`] reports the data as untrustworthy.
     ///
     /// # Errors
     /// If the disk fails.
@@ -28,8 +28,8 @@ impl Store {
         }
     }
 
-    /// Removes the record of an interrupted refill if it is void, or if the operator vouches for the data
-    /// (`is_vouched_for`). Returns whether a record is left.
+    /// Removes the `zebu.refilling` marker left by an interrupted refill if it is out of date, or if the operator
+    /// vouches for the data (`is_vouched_for`). Returns whether a marker remains.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

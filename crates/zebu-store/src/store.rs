@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     locks: Vec<Box<dyn DiskLock>>,
 }
 
-/// The directories of a store whose entries may not be durable yet: see [`Store::open_unsynced`].
+/// Store directories whose entries may not be durable yet: see [`Store::open_unsynced`].
 #[derive(Debug)]
 #[must_use = "a power failure can lose the directories until they are synced"]
 pub struct UnsyncedDirs {
@@ -59,7 +59,7 @@ impl UnsyncedDirs {
     }
 }
 
-/// Sizes of the data on disk, for the four-letter command `dirs`.
+/// On-disk data sizes, for the `dirs` four-letter command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DirSizes {
     /// Total size of all files in the snapshot directory.
@@ -73,8 +73,8 @@ impl Store {
     /// writes.
     ///
     /// # Errors
-    /// If a directory is locked by another process, contains files that belong in the other directory, or is missing
-    /// and may not be created. Also if the disk fails.
+    /// If the disk fails, or if a directory is locked by another process, contains files that belong in the other
+    /// directory, or is missing and may not be created.
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_with(disk, options, None)
     }
@@ -148,14 +148,14 @@ impl Store {
         self.shared.locks.iter().all(|lock| lock.is_exclusive())
     }
 
-    /// Returns whether [`Store::open_unsynced`] has created all directories of this store. If so, there is nothing to
-    /// recover.
+    /// Returns whether all of this store's directories were newly created by [`Store::open_unsynced`]. If so, there is
+    /// nothing to recover.
     #[must_use]
     pub fn is_new(&self) -> bool {
         self.shared.is_new
     }
 
-    /// The options with which the store was opened.
+    /// The options that the store was opened with.
     #[must_use]
     pub fn options(&self) -> &StoreOptions {
         &self.shared.options
@@ -289,8 +289,8 @@ impl Shared {
         synced.map_err(|error| StoreError::io("write", &dir.join(name), error))
     }
 
-    /// Like [`Shared::write_whole`], but leaves it to the caller to sync the directory. Until then, a power failure
-    /// leaves either the old or the new contents.
+    /// Like [`Shared::write_whole`], but the caller must sync the directory. Until it does, a power failure may leave
+    /// either the old or the new contents.
     pub(crate) fn replace_unsynced(&self, dir: &Path, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
         let path = dir.join(name);
         let temporary = dir.join(layout::temporary_name(name));
@@ -320,7 +320,7 @@ fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<bool, StoreErro
     Ok(!exists)
 }
 
-/// Makes the directory entries of `dir` and its ancestors durable.
+/// Makes the directory entries for `dir` and its ancestors durable.
 ///
 /// The entries are synced even if the directory existed before. The process that created it may have crashed before
 /// syncing, and losing an entry would lose the whole directory.

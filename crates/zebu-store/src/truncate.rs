@@ -27,8 +27,8 @@ impl Store {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
         let (last, next) = self.around(to, base)?;
-        // After an interrupted installation of a leader's tree, the log may end before the snapshot. Only the snapshot
-        // contains the transactions after the end of the log, and this server may have acknowledged them. Keep
+        // If installing a leader's tree was interrupted, the log may end before the snapshot. The transactions after
+        // the end of the log then exist only in the snapshot, and this server may have acknowledged them. Keep
         // everything until the leader has sent its tree.
         let is_only_source =
             |snapshot: &SnapshotFile| snapshot.zxid > to && next.is_none_or(|next| next > snapshot.zxid);
@@ -40,8 +40,8 @@ impl Store {
         }
         let logs = self.logs()?;
         let shared = self.shared();
-        // Remove the snapshots first. After a crash, a remaining snapshot would restore transactions that are no longer
-        // in the log.
+        // Remove the snapshots first. Otherwise, after a crash, a leftover snapshot would restore transactions that are
+        // no longer in the log.
         shared.remove_in_order(&shared.snapshot_dir, tainted)?;
         let (kept, later): (Vec<LogFile>, Vec<LogFile>) = logs.into_iter().partition(|log| log.first <= to);
         if let Some(first) = later.first() {
@@ -58,9 +58,8 @@ impl Store {
     /// Finds the newest undamaged snapshot without transactions after `to`. Returns its zxid, and the paths of the
     /// snapshots that contain later transactions, newest first.
     ///
-    /// A Java server continues to apply transactions while it writes a snapshot, so the snapshot may include later
-    /// transactions than its name says. Since release 3.9, the end of the snapshot contains the zxid of its last
-    /// transaction.
+    /// A Java server keeps applying transactions while it writes a snapshot, so the snapshot may include later
+    /// transactions than its name suggests. Since release 3.9, a snapshot ends with the zxid of its last transaction.
     fn base_for(&self, to: Zxid, snapshots: &[SnapshotFile]) -> Result<(Zxid, Vec<PathBuf>), StoreError> {
         let limit = self.options().record_bytes_max;
         let mut tainted = Vec::new();

@@ -21,7 +21,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a received frame in bytes.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
-/// The xid of pings and of the replies to them.
+/// The xid used for pings and their replies.
 const PING_XID: i32 = -2;
 /// Minimum interval between pings. Matters only for sessions with a very short timeout.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -30,11 +30,11 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 pub mod code {
     /// Success.
     pub const OK: i32 = 0;
-    /// An element of a multi was not executed because an earlier element failed.
+    /// An operation in a multi was not executed because an earlier one failed.
     pub const RUNTIME_INCONSISTENCY: i32 = -2;
     /// The node does not exist.
     pub const NO_NODE: i32 = -101;
-    /// The node's version differs from the required one.
+    /// The node's version does not match the expected version.
     pub const BAD_VERSION: i32 = -103;
     /// The new configuration does not have a quorum of synchronized servers.
     pub const NEW_CONFIG_NO_QUORUM: i32 = -13;
@@ -52,16 +52,16 @@ pub mod code {
     pub const SESSION_MOVED: i32 = -118;
 }
 
-/// A received reply.
+/// A reply from the server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// The xid of the request.
+    /// The request's xid.
     pub xid: i32,
     /// Zxid of the last transaction that the server had applied when it replied.
     pub zxid: i64,
     /// Error code; 0 for success.
     pub err: i32,
-    /// The reply's bytes after the header.
+    /// The reply body, without the header.
     pub body: Vec<u8>,
 }
 
@@ -86,7 +86,7 @@ pub struct Session {
     ticket: Ticket,
     next_xid: i32,
     out: Vec<u8>,
-    /// Number of pings without a reply.
+    /// Number of unanswered pings.
     pings: usize,
 }
 
@@ -99,11 +99,11 @@ impl Session {
         Self::open_within(address, timeout_ms, ANSWER_WITHIN)
     }
 
-    /// Like [`Session::open`], but each operation of the session fails if the server takes longer than `within` to
+    /// Like [`Session::open`], but any operation on the session fails if the server takes longer than `within` to
     /// reply.
     ///
     /// # Errors
-    /// The same as for [`Session::open`].
+    /// Same as [`Session::open`].
     pub fn open_within(address: SocketAddr, timeout_ms: i32, within: Duration) -> io::Result<Self> {
         let nobody = Ticket {
             id: 0,
@@ -122,11 +122,11 @@ impl Session {
         Self::connect(address, ticket, zxid_seen, ANSWER_WITHIN)
     }
 
-    /// Like [`Session::renew`], but each operation of the session fails if the server takes longer than `within` to
+    /// Like [`Session::renew`], but any operation on the session fails if the server takes longer than `within` to
     /// reply.
     ///
     /// # Errors
-    /// The same as for [`Session::renew`].
+    /// Same as [`Session::renew`].
     pub fn renew_within(
         address: SocketAddr,
         ticket: Ticket,
@@ -253,7 +253,7 @@ impl Session {
     /// Sends one request and waits for its reply.
     ///
     /// # Errors
-    /// As for [`Session::receive`], and if the reply belongs to another request or cannot be decoded.
+    /// If [`Session::receive`] fails, or the reply belongs to another request or cannot be decoded.
     pub fn call(&mut self, op: &Op) -> io::Result<(Reply, Answer)> {
         let xid = self.queue(op);
         self.flush()?;
@@ -268,7 +268,7 @@ impl Session {
     /// Like [`Session::call`], but also fails if the reply contains an error code.
     ///
     /// # Errors
-    /// As for [`Session::call`], and if the server refuses the request.
+    /// If [`Session::call`] fails, or the server refuses the request.
     pub fn must(&mut self, op: &Op) -> io::Result<Answer> {
         let (reply, answer) = self.call(op)?;
         match (reply.err, answer.multi_failure()) {
@@ -278,10 +278,10 @@ impl Session {
         }
     }
 
-    /// Sends many requests without waiting for each reply. Returns the replies in the order of the requests.
+    /// Sends many requests without waiting for each reply. Returns the replies in request order.
     ///
     /// # Errors
-    /// The same as for [`Session::call`].
+    /// Same as [`Session::call`].
     pub fn call_all(&mut self, ops: &[Op]) -> io::Result<Vec<(Reply, Answer)>> {
         // Number of requests to send before reading their replies. High enough to keep the server busy, but low enough
         // not to fill the socket buffers on either side.
@@ -305,7 +305,7 @@ impl Session {
     /// Closes the session.
     ///
     /// # Errors
-    /// The same as for [`Session::call`].
+    /// Same as [`Session::call`].
     pub fn close(mut self) -> io::Result<()> {
         self.must(&Op::Close).map(|_| ())
     }
@@ -333,7 +333,7 @@ pub fn is_nonsense(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// Creates the error for an invalid message from the server.
+/// Creates an error for an invalid message from the server.
 fn bad(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
@@ -380,7 +380,7 @@ mod tests {
             granted.buffer(Some(&[0; 16]));
             socket.write_all(&granted.finish()).unwrap();
             let asked = xid_of(&read_frame(&mut socket));
-            // Imitate a server that delays its reply until it has received another request.
+            // Simulate a server that holds back its reply until it receives another request.
             assert_eq!(xid_of(&read_frame(&mut socket)), PING_XID);
             socket.write_all(&answer_to(asked)).unwrap();
             socket.write_all(&answer_to(PING_XID)).unwrap();

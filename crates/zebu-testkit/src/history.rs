@@ -12,27 +12,27 @@ use crate::client::{self, Acl, Event, Mode, Op, Reply, Stat, code};
 /// Represents null data in a history. Null data is different from empty data.
 pub const NULL: &str = "null";
 
-/// Name of the history file in the folder of a test run. It contains the records of all clients.
+/// Name of the history file in a test run's folder. The file holds all clients' records.
 const FILE: &str = "history.jsonl";
 
-/// One request of a client, and its outcome.
+/// A client request and its outcome.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    /// Number of the client.
+    /// Id of the client that sent the request.
     pub client: u32,
     /// Sequence number of the client's connection, starting at 1.
     pub connection: u32,
-    /// Id of the session.
+    /// Id of the session that the request was sent on.
     pub session: i64,
     /// How long the server must keep the session alive, in milliseconds, measured from when the last answered request
     /// was sent. 0 if unknown.
     #[serde(default)]
     pub lives_ms: u64,
-    /// Id of the server.
+    /// Id of the server that the request was sent to.
     pub server: u8,
-    /// Time just before the client sent the request, in nanoseconds since the start of the run.
+    /// Time just before the client sent the request, in nanoseconds since the test run started.
     pub sent_ns: u64,
-    /// Time when the reply arrived or the client stopped waiting for it, in nanoseconds since the start of the run.
+    /// Time when the reply arrived or the client stopped waiting for it, in nanoseconds since the test run started.
     pub returned_ns: u64,
     /// The request.
     pub request: Request,
@@ -83,14 +83,14 @@ pub enum Request {
         /// Required ACL version; −1 for any.
         version: i32,
     },
-    /// Requires that a node exists and has this data version. Allowed only in a multi.
+    /// Checks that a node exists and has the given data version. Allowed only in a multi.
     Check {
         /// Path.
         path: String,
         /// Required data version; −1 for any.
         version: i32,
     },
-    /// Executes either all of these requests or none.
+    /// Executes the requests atomically: either all of them or none.
     Multi(Vec<Self>),
     /// Reads a node's data and Stat.
     Get(String),
@@ -148,7 +148,7 @@ impl Request {
         }
     }
 
-    /// Returns the path of the node. `None` for a multi and for requests without a path.
+    /// Returns the path that the request targets. `None` for a multi and for requests without a path.
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Create { path, .. }
@@ -219,7 +219,7 @@ pub enum Outcome {
     Done {
         /// The zxid in the reply's header: the write's own zxid or, for a read, the zxid of the state that was read.
         zxid: i64,
-        /// The contents of the reply, without its header.
+        /// The decoded reply body.
         answer: Answer,
     },
     /// The server refused the request because of the state of the tree. Nothing was changed.
@@ -311,7 +311,7 @@ fn failed_part(results: &[Result<client::Answer, i32>]) -> io::Result<Option<usi
     Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
-/// The contents of a reply, without its header, in the form that the checks use.
+/// A reply body, in the form that the checks use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The reply has no body.
@@ -320,12 +320,12 @@ pub enum Answer {
     Created {
         /// Path of the node. For a sequential node, this includes the sequence number.
         path: String,
-        /// Stat of the node. Absent in a multi.
+        /// The new node's Stat. Absent in a multi.
         stat: Option<Stat>,
     },
-    /// The Stat of a changed node.
+    /// The modified node's Stat.
     Stat(Stat),
-    /// Data and Stat of a node.
+    /// A node's data and Stat.
     Data {
         /// Data.
         value: String,
@@ -339,7 +339,7 @@ pub enum Answer {
         /// The parent's Stat.
         stat: Stat,
     },
-    /// ACL of a node.
+    /// A node's ACL.
     Acl {
         /// The user in the ACL, as in [`Request::SetAcl`]. Empty if the ACL contains no user.
         user: String,
@@ -374,8 +374,7 @@ impl Answer {
         }
     }
 
-    /// Returns the results of the requests in a multi. For any other reply, returns a slice that contains only this
-    /// result.
+    /// Returns the per-request results of a multi. For any other reply, returns a slice containing just this result.
     pub fn parts(&self) -> &[Self] {
         match self {
             Self::Multi(parts) => parts,
@@ -384,7 +383,7 @@ impl Answer {
     }
 }
 
-/// Writes the records of all clients to the history file in `folder`.
+/// Writes all clients' records to the history file in `folder`.
 ///
 /// # Errors
 /// If the file cannot be written.

@@ -15,7 +15,7 @@ pub const MAVEN_VERSION: &str = "3.9.5";
 /// The newest 3.8 release. Before an ensemble is upgraded from 3.8 to 3.9, all its servers should run this release.
 pub const MAVEN_38_VERSION: &str = "3.8.6";
 
-/// Main class of the server. It runs standalone if `zoo.cfg` lists no other servers.
+/// The server's main class. It runs standalone if `zoo.cfg` lists no other servers.
 pub const SERVER_MAIN: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 /// Folder in which Debian installs Java libraries.
@@ -71,7 +71,7 @@ pub struct JavaOptions {
     pub jvm_flags: Vec<String>,
 }
 
-/// Returns the command that runs the main class `main` of this ZooKeeper version. The caller appends the arguments.
+/// Returns a command that runs the class `main` from the given ZooKeeper version. The caller appends the arguments.
 ///
 /// # Errors
 /// If the libraries are not installed.
@@ -94,7 +94,8 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
     Ok(command)
 }
 
-/// Class path of Debian's server: its jar, the libraries that the jar's manifest does not list, and a logger.
+/// Class path for Debian's ZooKeeper server: its jar, the libraries that the jar's manifest does not list, and a
+/// logger.
 const DEBIAN_CLASS_PATH: [&str; 6] = [
     "zookeeper.jar",
     "netty-codec.jar",
@@ -104,7 +105,7 @@ const DEBIAN_CLASS_PATH: [&str; 6] = [
     "slf4j-simple.jar",
 ];
 
-/// Returns the class path entries of Debian's server, even if the files do not exist.
+/// Returns the class path entries for Debian's ZooKeeper server, whether or not the files exist.
 pub fn debian_jars() -> Vec<PathBuf> {
     DEBIAN_CLASS_PATH
         .iter()

@@ -12,12 +12,12 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
 
-/// First port of the range to search.
+/// First port in the range to search.
 const FIRST: u16 = 10_000;
 /// End of the range to search, exclusive.
 const END: u16 = 32_000;
 
-/// Number of searches for free ports so far. Each search starts at a different port.
+/// Number of free-port searches so far. Each search starts at a different port.
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
 /// Ports already handed out. They are not reused, because a suite may not have started its server yet, or may be
@@ -56,7 +56,7 @@ pub fn free_ports(count: u16) -> Result<u16> {
     bail!("no {count} consecutive free ports between {FIRST} and {END}")
 }
 
-/// Returns the loopback address with this port.
+/// Returns the loopback socket address for `port`.
 pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }

@@ -25,7 +25,7 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts `command` with an empty standard input. Appends its standard output and standard error to `log`.
+    /// Starts `command` with empty stdin. Appends its stdout and stderr to `log`.
     ///
     /// # Errors
     /// If the log cannot be opened or the program cannot be started.
@@ -101,10 +101,10 @@ impl Process {
     }
 
     /// Waits until the process accepts connections at `address`. This is not enough for a ZooKeeper server, because
-    /// Java accepts connections before it has loaded its data. Use [`Process::wait_until_serving`] instead.
+    /// Java ZooKeeper accepts connections before it has loaded its data. Use [`Process::wait_until_serving`] instead.
     ///
     /// # Errors
-    /// The same as for [`Process::wait_until`].
+    /// Same as [`Process::wait_until`].
     pub fn wait_until_listening(&mut self, address: SocketAddr, within: Duration) -> Result<()> {
         self.wait_until(within, || {
             TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok()
@@ -114,7 +114,7 @@ impl Process {
     /// Waits until the ZooKeeper server at `address` serves clients, according to its response to `srvr`.
     ///
     /// # Errors
-    /// The same as for [`Process::wait_until`].
+    /// Same as [`Process::wait_until`].
     pub fn wait_until_serving(&mut self, address: SocketAddr, within: Duration) -> Result<()> {
         self.wait_until(within, || {
             four_letter_word(address, "srvr").is_ok_and(|text| text.starts_with("Zookeeper version"))
@@ -150,7 +150,7 @@ impl Process {
     /// Kills the process (SIGKILL) and reaps it. If the process has already exited, only reaps it.
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the process cannot be killed.
     pub fn kill(&mut self) -> Result<()> {
         self.child
             .kill()
@@ -164,7 +164,7 @@ impl Process {
     /// Sends a signal. Does nothing if the process has exited.
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the signal cannot be sent.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
         // Never signal a child that has been reaped, because its PID may have been reused. An exited child keeps its
         // PID until it is reaped.

@@ -1,4 +1,4 @@
-//! Random numbers from a seed. A test that reports its seed can be repeated with the same random choices.
+//! Seeded random numbers. A test that reports its seed can be rerun with the same random choices.
 
 /// A small pseudorandom generator (SplitMix64).
 #[derive(Clone, Debug)]

@@ -16,8 +16,8 @@ use crate::process::Process;
 use crate::workspace::Workspace;
 use crate::zebu;
 
-/// Time limit for starting a server. On a loaded machine with two cores, a JVM took 5 seconds to start. The limit is
-/// much longer, because the server may also have to load a large data set.
+/// Server startup timeout. On a loaded two-core machine, a JVM took 5 seconds to start. The timeout is much longer,
+/// because the server may also have to load a large data set.
 const READY_WITHIN: Duration = Duration::from_secs(60);
 /// Timeout for a graceful stop. A server that takes longer to close its sockets and files is assumed to be hung.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
@@ -27,12 +27,12 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 pub enum Product {
     /// The release build of this workspace.
     Zebu,
-    /// Java ZooKeeper of this version.
+    /// The given version of Java ZooKeeper.
     Java(JavaVersion),
 }
 
 impl Product {
-    /// Returns the name of the server implementation for tables, messages and file names, such as `zebu` or
+    /// Returns the server implementation's name for use in tables, messages and file names, such as `zebu` or
     /// `java-3.8.0`.
     pub fn name(self) -> String {
         match self {
@@ -42,24 +42,24 @@ impl Product {
     }
 }
 
-/// The configuration of a server.
+/// A server's configuration.
 #[derive(Clone, Debug)]
 pub struct ServerConfig {
     /// Client port.
     pub client_port: u16,
-    /// Additional lines of `zoo.cfg`. The file always contains `dataDir`, `clientPort`, `clientPortAddress`, `tickTime`
-    /// and the line that disables the admin server.
+    /// Extra `zoo.cfg` lines. The file always contains `dataDir`, `clientPort`, `clientPortAddress`, `tickTime` and the
+    /// line that disables the admin server.
     pub lines: Vec<String>,
-    /// Length of a tick in milliseconds.
+    /// Tick length in milliseconds.
     pub tick_ms: u32,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
     pub java: JavaOptions,
-    /// Environment variables for the server, in addition to those of this program.
+    /// Environment variables for the server, in addition to those inherited from this program.
     pub environment: Vec<(String, String)>,
 }
 
 impl ServerConfig {
-    /// Creates a configuration with a free client port and a tick of 2 seconds. It allows every four-letter command.
+    /// Creates a configuration with a free client port, a 2-second tick and all four-letter commands enabled.
     ///
     /// # Errors
     /// If no port is free.
@@ -118,8 +118,8 @@ impl Server {
     /// overwritten. The log file is named after the server implementation.
     ///
     /// # Errors
-    /// If the server implementation is not installed, or the server does not start. The error contains the end of its
-    /// log.
+    /// If the server implementation is not installed, or the server does not start. The error includes the tail of the
+    /// server's log.
     pub fn start(workspace: &Workspace, product: Product, dir: &Path, config: &ServerConfig) -> Result<Self> {
         let mut server = Self::launch(workspace, product, dir, config)?;
         server.process.wait_until_serving(server.address(), READY_WITHIN)?;
@@ -157,7 +157,7 @@ impl Server {
         self.product
     }
 
-    /// Returns the address of the client port.
+    /// Returns the address that clients connect to.
     pub fn address(&self) -> SocketAddr {
         ports::loopback(self.client_port)
     }
@@ -183,7 +183,7 @@ impl Server {
     /// Kills the server (SIGKILL).
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the process cannot be killed.
     pub fn kill(mut self) -> Result<()> {
         self.process.kill()
     }

@@ -1,4 +1,4 @@
-//! Reads the complete tree of a server through a client session, and compares trees.
+//! Reads a server's entire tree through a client session, and compares trees.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use crate::client::{Acl, Answer, Op, Session, Stat};
 
 /// Session timeout. The session cannot expire while the tree is being read, because requests are sent back to back.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time limit for a reply. An idle server replies much sooner.
+/// Reply timeout. An idle server replies much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The node that holds the server list. Until the list first changes, the node's Stat contains each server's own start
@@ -38,10 +38,10 @@ impl fmt::Display for Node {
 /// Nodes by path.
 pub type Tree = BTreeMap<String, Node>;
 
-/// Reads all nodes of a server. Sends a `sync` first, so the server has caught up with the leader.
+/// Reads all nodes from a server. Sends a `sync` first, so that the server catches up with the leader.
 ///
 /// # Errors
-/// If the server does not reply, or a node is deleted while the tree is read.
+/// If the server does not reply, or a node is deleted while the tree is being read.
 pub fn read(address: SocketAddr) -> io::Result<Tree> {
     let mut session = Session::open_within(address, SESSION_TIMEOUT_MS, PATIENCE)?;
     session.must(&Op::Sync("/".to_owned()))?;
@@ -74,8 +74,8 @@ pub fn read(address: SocketAddr) -> io::Result<Tree> {
     Ok(tree)
 }
 
-/// Compares the trees of several servers. Returns the first few differences, one per line, or an empty list if all
-/// trees are equal.
+/// Compares several servers' trees. Returns the first few differences, one per line, or an empty list if all trees are
+/// equal.
 ///
 /// # Errors
 /// If a server does not reply.

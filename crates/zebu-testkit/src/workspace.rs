@@ -3,7 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
-/// The folders of this checkout.
+/// The folders in this source checkout.
 #[derive(Clone, Debug)]
 pub struct Workspace {
     root: PathBuf,
@@ -11,9 +11,10 @@ pub struct Workspace {
 }
 
 impl Workspace {
-    /// Returns the workspace from which this program was built.
+    /// Returns the workspace that this program was built from.
     ///
-    /// The target folder is taken from `CARGO_TARGET_DIR`, if set. A relative path is relative to the workspace root.
+    /// The target folder is taken from `CARGO_TARGET_DIR`, if set. A relative path is resolved against the workspace
+    /// root.
     pub fn locate() -> Self {
         // This crate is in `crates/zebu-testkit`.
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -32,7 +33,7 @@ impl Workspace {
         &self.target
     }
 
-    /// Returns the path of the release build of the `zebu` program.
+    /// Returns the path to the `zebu` release binary.
     pub fn zebu_binary(&self) -> PathBuf {
         self.target.join("release/zebu")
     }
@@ -42,12 +43,12 @@ impl Workspace {
         self.target.join("interop").join(name)
     }
 
-    /// Returns the folder with the checked-in files of an interop suite, for example `interop/kazoo`.
+    /// Returns the folder containing an interop suite's checked-in files, for example `interop/kazoo`.
     pub fn interop_source(&self, name: &str) -> PathBuf {
         self.root.join("interop").join(name)
     }
 
-    /// Returns the folder with the logs of the last run, one log per step.
+    /// Returns the folder containing the logs from the last xtask run, one per step.
     pub fn logs(&self) -> PathBuf {
         self.target.join("xtask/logs")
     }

@@ -1,4 +1,4 @@
-//! The zebu server as a process.
+//! Runs the zebu server as a child process.
 
 use std::process::Command;
 

@@ -31,7 +31,7 @@ use crate::{
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
-/// Interval between warnings that a certificate is about to expire.
+/// Interval between certificate expiry warnings.
 const REPORT: Duration = Duration::from_secs(24 * 3600);
 
 /// What a context is used for, which determines the files it requires.
@@ -52,7 +52,7 @@ pub enum Use {
 pub struct TlsContext {
     settings: TlsSettings,
     purpose: Use,
-    /// Distribution points for revocation lists. `None` if the lists come from a file or are not used.
+    /// Revocation list distribution points. `None` if the lists come from a file or are not used.
     points: Option<Arc<Points>>,
     configs: RwLock<Arc<Configs>>,
     /// Servers for which a certificate name mismatch has already been logged.
@@ -115,11 +115,11 @@ impl TlsContext {
 
     /// Performs the TLS handshake on an accepted connection. The caller must apply a timeout.
     ///
-    /// Returns the connection, and the peer's certificate if there is one. This certificate is trusted, but its names
-    /// have not been checked (see [`PeerCertificate::check_names`]).
+    /// Returns the connection and the peer's certificate, if any. The certificate is trusted, but its names have not
+    /// been checked (see [`PeerCertificate::check_names`]).
     ///
     /// # Errors
-    /// If the peer does not speak TLS or is not trusted. An alert has been sent in this case.
+    /// If the peer does not speak TLS or is not trusted. In either case, an alert has already been sent.
     pub async fn accept<S>(&self, stream: S) -> Result<(TlsStream<S>, Option<PeerCertificate>), TlsError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -131,7 +131,7 @@ impl TlsContext {
     /// stream before closing it, because closing with unread bytes may cause the peer to lose the alert.
     ///
     /// # Errors
-    /// The same as for [`TlsContext::accept`].
+    /// Same as [`TlsContext::accept`].
     pub async fn accept_or_return<S>(&self, stream: S) -> Result<(TlsStream<S>, Option<PeerCertificate>), (TlsError, S)>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -145,7 +145,7 @@ impl TlsContext {
         if let Some(trust) = &configs.trust {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             if let Err(error) = trust.confirm(certificates, Role::Client).await {
-                // Once the handshake is complete, the library can no longer send an alert giving the reason. It can
+                // Once the handshake is complete, the TLS library can no longer send an alert giving the reason. It can
                 // only signal that the connection is closing.
                 let _ = stream.shutdown().await;
                 return Err((TlsError::Handshake(error), stream.into_inner().0));
@@ -159,7 +159,7 @@ impl TlsContext {
     /// require it, the certificate must match one of them. The caller must apply a timeout.
     ///
     /// # Errors
-    /// If the peer does not speak TLS, is not trusted, or has a certificate for another name.
+    /// If the peer does not speak TLS, is not trusted, or presents a certificate for a different name.
     pub async fn connect<S>(&self, stream: S, names: &[String]) -> Result<(TlsStream<S>, PeerCertificate), TlsError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -182,7 +182,7 @@ impl TlsContext {
     /// the TLS state, which encrypts and decrypts all further data on the connection.
     ///
     /// # Errors
-    /// The same as for [`TlsContext::connect`].
+    /// Same as [`TlsContext::connect`].
     pub fn connect_blocking(&self, socket: &mut (impl Read + Write), names: &[String]) -> Result<Records, TlsError> {
         let (config, name) = self.connecting_to(names)?;
         let mut connection = ClientConnection::new(config, name).map_err(|error| unusable(&error))?;
@@ -215,7 +215,7 @@ impl TlsContext {
             is_required: true,
             names: are_names_compared.then(|| names.to_vec()),
         }));
-        // TLS sends the server name only if it is a host name rather than an address. The library always requires a
+        // TLS sends the server name only if it is a host name rather than an address. The TLS library always requires a
         // value, so fall back to a dummy address if there is no host name.
         let name = names
             .iter()
@@ -275,9 +275,9 @@ impl TlsContext {
         }
     }
 
-    /// Returns the current configuration. Reads the files again if they have changed.
+    /// Returns the current configuration, reloading the key and certificate files if they have changed.
     fn current(&self) -> Arc<Configs> {
-        // If another thread is reading the files, the old configuration remains in use until that thread has finished.
+        // If another thread is reloading the files, keep using the old configuration until it has finished.
         if let Some(mut files) = self.files.try_lock() {
             let states = states(&self.settings);
             if *files != states {
@@ -411,7 +411,7 @@ fn accepting(
 }
 
 fn connecting(offer: &Offer, key: Option<Arc<CertifiedKey>>, trust: &Arc<Trust>) -> Result<ClientConfig, TlsError> {
-    // A placeholder. Each connection replaces it with a verifier that knows the server's names.
+    // A placeholder verifier. Each connection replaces it with one that knows the server's names.
     let verifier = Verifier {
         trust: trust.clone(),
         is_required: true,

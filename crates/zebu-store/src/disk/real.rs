@@ -10,14 +10,14 @@ use rustix::io::Errno;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock};
 
-/// The file systems of this machine.
+/// This machine's file systems.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
 #[derive(Debug)]
 struct RealFile(File);
 
-/// The advisory lock of an open file. The operating system releases it when the process ends, even after a crash.
+/// An advisory lock on an open file. The operating system releases it when the process exits, even after a crash.
 #[derive(Debug)]
 struct RealLock {
     _file: File,
@@ -40,8 +40,7 @@ fn has_no_directory_sync(error: &io::Error) -> bool {
     )
 }
 
-/// Returns whether `error` means that the file system does not support locks. An example is NFS version 3 without its
-/// lock daemon.
+/// Returns whether `error` means that the file system does not support locks, as with NFSv3 without its lock daemon.
 fn has_no_locks(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     matches!(
@@ -113,8 +112,8 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = match OpenOptions::new().create(true).truncate(false).write(true).open(path) {
-            // The file was created by another user, for example if the server was once run as root. Locking does not
-            // need write access.
+            // The file was created by another user, for example because the server was once run as root. Locking does
+            // not need write access.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path).map_err(|_| error)?,
             opened => opened?,
         };

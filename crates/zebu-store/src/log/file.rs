@@ -58,7 +58,7 @@ impl FileEnd {
 /// Options for reading a log file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRules {
-    /// Maximum length of a record's body, in bytes. Longer ones are treated as damage.
+    /// Maximum record body length, in bytes. Longer records are treated as damage.
     pub(crate) record_bytes_max: usize,
     /// First transaction of the log file named in `zebu.newest-log`. That file is known to have flush marks.
     pub(crate) marked: Option<Zxid>,
@@ -74,8 +74,8 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // If `zebu.newest-log` is missing, no log file is known to have flush marks. A gap in a file without a mark is
-        // then treated as damage.
+        // If `zebu.newest-log` is missing, no log file is known to have flush marks. A gap in a file with no flush mark
+        // is then treated as damage.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -91,7 +91,7 @@ pub(crate) struct LogFileReader {
     file: Box<dyn DiskFile>,
     len: u64,
     rules: ReadRules,
-    /// Bytes of the file, starting at `buffer_offset`. The first `read` bytes have already been returned to the caller.
+    /// File contents, starting at `buffer_offset`. The first `read` bytes have already been returned to the caller.
     buffer: Vec<u8>,
     buffer_offset: u64,
     read: usize,
@@ -200,7 +200,7 @@ impl LogFileReader {
         Ok(None)
     }
 
-    /// Returns the body of the record that [`LogFileReader::next`] returned last.
+    /// Returns the body of the record most recently returned by [`LogFileReader::next`].
     pub(crate) fn last_body(&self, offset: u64, body_len: usize) -> &[u8] {
         let start = usize::try_from(offset - self.buffer_offset).map_or(usize::MAX, |start| start + PREFIX_BYTES);
         &self.buffer[start..start + body_len]
@@ -224,7 +224,7 @@ impl LogFileReader {
     fn check_header(&mut self) -> Result<(), StoreError> {
         let present = self.fill(HEADER_LEN)?;
         if self.buffer.starts_with(&header::MAGIC) && present >= HEADER_LEN {
-            // Check only the magic bytes of the header, as Java ZooKeeper does.
+            // Check only the header's magic bytes, as Java ZooKeeper does.
             self.previous = header::previous(&self.buffer, self.log.first);
             self.read = HEADER_LEN;
             return Ok(());
@@ -501,7 +501,7 @@ impl LogFileReader {
     }
 }
 
-/// Returns the checksum and the length field of a record. `bytes` must contain at least [`PREFIX_BYTES`] bytes.
+/// Returns a record's checksum and length field. `bytes` must contain at least [`PREFIX_BYTES`] bytes.
 fn prefix(bytes: &[u8]) -> (i64, i32) {
     let mut checksum = [0; 8];
     checksum.copy_from_slice(&bytes[..8]);

@@ -1,4 +1,4 @@
-//! The header of a log file.
+//! The log file header.
 //!
 //! | part | bytes |
 //! |---|---|
@@ -19,9 +19,9 @@ use zebu_proto::Zxid;
 
 use super::follows;
 
-/// First bytes of every log file.
+/// Magic bytes at the start of every log file.
 pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
-/// Length of the header.
+/// Header length in bytes.
 pub(super) const HEADER_LEN: usize = 16;
 const VERSION: [u8; 4] = [0, 0, 0, 2];
 
@@ -34,8 +34,8 @@ pub(super) fn encode(previous: Zxid) -> [u8; HEADER_LEN] {
     header
 }
 
-/// Returns the transaction that precedes the log file whose first transaction is `first`. Returns `None` if the header
-/// does not name a possible predecessor, as in the files of Java servers.
+/// Returns the transaction that precedes the log file starting at `first`. Returns `None` if the header does not name a
+/// valid predecessor, as in files written by Java servers.
 pub(super) fn previous(header: &[u8], first: Zxid) -> Option<Zxid> {
     let id = header.get(8..HEADER_LEN)?.try_into().ok()?;
     let previous = Zxid(!i64::from_be_bytes(id));

@@ -26,7 +26,7 @@ pub(crate) fn follows(last: Zxid, next: Zxid) -> bool {
     is_next || (next.epoch() > last.epoch() && next.counter() == 1)
 }
 
-/// A record of the log.
+/// A log record.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRecord<'a> {
     /// Zxid of the transaction.
@@ -39,7 +39,7 @@ pub struct LogRecord<'a> {
     pub body: &'a [u8],
 }
 
-/// Reads the transactions after a given one, in order, from all log files of a directory.
+/// Reads the transactions after a given zxid, in order, from all log files in a directory.
 ///
 /// The iterator holds one record at a time. Every record returned has a correct checksum and follows the previous one
 /// without a gap.
@@ -48,7 +48,7 @@ pub struct LogIterator {
     disk: Arc<dyn Disk>,
     rules: ReadRules,
     files: Vec<LogFile>,
-    /// Index in `files` of the file after the current one.
+    /// Index in `files` of the next file to read.
     upcoming: usize,
     current: Option<LogFileReader>,
     /// Transactions up to this one are skipped.
@@ -58,7 +58,7 @@ pub struct LogIterator {
     /// Last transaction read so far, including skipped ones.
     last: Option<Zxid>,
     seen: VecDeque<Seen>,
-    /// How the last file read so far ended.
+    /// How the most recently read file ended.
     tail: Option<FileEnd>,
     /// Partial writes that were skipped, by file.
     skipped: Vec<(LogFile, Vec<Range<u64>>)>,
@@ -288,8 +288,8 @@ impl LogIterator {
         }
     }
 
-    /// Checks that a repeated transaction has the same contents as before. Java ZooKeeper repeats records after some
-    /// synchronizations.
+    /// Checks that a repeated transaction has the same contents as before. Java ZooKeeper sometimes repeats records
+    /// after synchronizing with a leader.
     fn compare(&self, earlier: Seen, found: Seen) -> Result<(), StoreError> {
         let read = |seen: Seen| {
             let path = &self.files[seen.file].path;
@@ -320,8 +320,8 @@ impl LogIterator {
         }
         let is_last = self.upcoming == self.files.len();
         // Treat an empty file between other log files as damage, because Java ZooKeeper never creates one. An
-        // incomplete record at the end of a file is not an error here: after a crash, Java ZooKeeper may leave one and
-        // continue in a new file. The sequence check of the next record then verifies that no transaction is missing.
+        // incomplete record at the end of a file is not an error: after a crash, Java ZooKeeper may leave one and
+        // continue in a new file. The sequence check on the next record then verifies that no transaction is missing.
         if end == FileEnd::NoHeader && !is_last {
             return Err(reader.damage(0, LogProblem::EmptyFile, None));
         }

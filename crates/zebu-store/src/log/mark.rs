@@ -22,7 +22,7 @@
 use super::END_MARK;
 use crate::disk::SECTOR_BYTES;
 
-/// Length of a mark.
+/// Flush mark length in bytes.
 pub(super) const MARK_BYTES: usize = ZEROS + MAGIC.len() + 8 + 8 + 4 + 1;
 
 const ZEROS: usize = 12;

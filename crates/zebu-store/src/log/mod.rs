@@ -26,15 +26,15 @@ pub use writer::LogWriter;
 
 use zebu_proto::Zxid;
 
-/// Length of a file's header, as a file offset.
+/// Log file header length, as a file offset.
 pub(crate) const HEADER_BYTES: u64 = header::HEADER_LEN as u64;
-/// Length of a flush mark, as a file offset.
+/// Flush mark length, as a file offset.
 const MARK_BYTES_U64: u64 = mark::MARK_BYTES as u64;
-/// Length of a record's prefix, which consists of the checksum and the length field.
+/// Length of the record prefix: the checksum plus the length field.
 const PREFIX_BYTES: usize = 12;
 /// Last byte of each record.
 const END_MARK: u8 = b'B';
-/// Minimum length of a record's body: the length of a transaction header.
+/// Minimum record body length, which is the size of a transaction header.
 const BODY_BYTES_MIN: usize = zebu_proto::txn::TxnHeader::BYTES;
 
 /// Returns whether a record only reports that a request failed (`OpCode.error`).

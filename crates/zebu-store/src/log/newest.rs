@@ -27,7 +27,7 @@ use crate::disk::is_out_of_space;
 use crate::store::Shared;
 use crate::{Disk, EpochFile, LogFile, StoreError, layout};
 
-/// Maximum number of bytes to read from either file. Valid contents are shorter.
+/// Maximum number of bytes to read from either marker file. Valid contents are always shorter.
 const NOTE_BYTES_MAX: usize = 128;
 const ACCEPTED: &str = "acceptedEpoch=";
 
@@ -56,7 +56,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 /// Contents of `zebu.expected-log`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ExpectedLog {
-    /// First transaction of the log file.
+    /// First zxid in the required log file.
     first: Zxid,
     /// The log file is required only as long as `acceptedEpoch` has this value.
     accepted: Option<Epoch>,
@@ -90,8 +90,8 @@ impl Shared {
         )
     }
 
-    /// Records in `zebu.expected-log` that the log file starting at `first` must exist from now on. The file's first
-    /// transactions must already be durable.
+    /// Records in `zebu.expected-log` that the log file starting at `first` must exist from now on. The log file's
+    /// first transactions must already be durable.
     pub(super) fn expect_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_expected(&mut self.expected_log(), first, Self::write_whole)
     }

@@ -37,9 +37,9 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     cut().map_err(|error| StoreError::io("truncate", path, error))
 }
 
-/// If this process may read a log file but not write to it, replaces the file with a writable copy. The file may date
-/// from a time when the server ran as root, or come from a read-only backup. Java ZooKeeper does not need this, because
-/// it never writes to old log files.
+/// Replaces a log file with a writable copy if this process can read it but not write to it. The file may date from a
+/// time when the server ran as root, or come from a read-only backup. Java ZooKeeper does not need this, because it
+/// never writes to old log files.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.
@@ -85,10 +85,10 @@ pub(crate) fn cut_out(disk: &dyn Disk, reader: &LogFileReader, parts: &[Range<u6
 
 /// Rewrites the last batch of a log file, sets the file length again, and syncs the file.
 ///
-/// After a failed sync, the operating system may have dropped modified pages although reads still return them. A second
-/// sync then succeeds without writing these pages, and the next power failure loses them. Only data that is written
-/// again is certain to reach the disk. The same applies to a truncation ([`cut_at`]): the removed bytes could reappear
-/// before the transactions of the next log file.
+/// After a failed sync, the operating system may have given up on dirty pages even though reads still return them. A
+/// second sync then succeeds without writing these pages, and the next power failure loses them. Only data that is
+/// written again is certain to reach the disk. The same applies to a truncation ([`cut_at`]): the removed bytes could
+/// reappear ahead of the next log file's transactions.
 ///
 /// # Errors
 /// If the disk fails.

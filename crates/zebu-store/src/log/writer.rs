@@ -19,11 +19,11 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Step size for zero-filling the log file ahead of the records. The first write into a step zeroes the rest of that
 /// step. Later writes within the step do not change the file's metadata, so they sync faster.
 ///
-/// The table shows the median and the 99th percentile of the time per flush, in microseconds, for batches of 1 to 300
-/// records of 166 bytes. It was measured on ext4 in a virtual machine. The first row shows the method of Java
-/// ZooKeeper, which extends the file by writing its last byte, so blocks are allocated as they are written. `fallocate`
-/// was no faster: its blocks are marked as unwritten, and clearing that mark updates the metadata. Writing zeros to the
-/// whole file at once gave the same times per flush, but blocked once for 40 to 180 ms.
+/// The table shows the median and 99th-percentile flush times in microseconds, for batches of 1 to 300 records of 166
+/// bytes each, measured on ext4 in a virtual machine. The first row is Java ZooKeeper's approach: it extends the file
+/// by writing its last byte, so blocks are allocated as they are written. `fallocate` was no faster: its blocks are
+/// marked as unwritten, and clearing that mark updates the metadata. Zeroing the whole file at once gave the same flush
+/// times, but caused a single stall of 40 to 180 ms.
 ///
 /// | step | 1 record | 10 | 100 | 300 |
 /// |---|---|---|---|---|
@@ -32,7 +32,8 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// | 256 KiB | 112, 190 | 118, 260 | 141, 420 | 175, 570 |
 /// | 1 MiB | 115, 195 | 125, 200 | 142, 865 | 175, 945 |
 const ZERO_STEP_BYTES: u64 = 256 << 10;
-/// The first step in a file is smaller, because its first write also waits for the creation of the file.
+/// Size of the first zero-fill step in a log file. It is smaller because the first write also has to wait for the file
+/// to be created.
 const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
 
 /// Appends transactions to the end of the log.
@@ -62,14 +63,14 @@ struct OpenLog {
     position: u64,
     /// Offset up to which the file was last synced.
     synced: u64,
-    /// Length of the file, including preallocated space.
+    /// File length, including preallocated space.
     size: u64,
     /// Offset up to which the file's blocks have been written, with records or zeros.
     zeroed: u64,
     /// Whether anything was written since the last sync.
     dirty: bool,
-    /// First transaction of the file. `None` once the first flush has recorded in `zebu.expected-log` that the file
-    /// must exist.
+    /// First zxid in the log file. Becomes `None` once the first flush has marked the file as required in
+    /// `zebu.expected-log`.
     unnoted: Option<Zxid>,
 }
 
@@ -90,11 +91,11 @@ impl LogWriter {
     /// not durable until [`LogWriter::flush`] returns.
     ///
     /// # Errors
-    /// If the disk fails, or has failed before.
+    /// If the disk fails now or failed in an earlier call.
     ///
     /// # Panics
-    /// If `body` contains another zxid, or if `zxid` does not follow the previous transaction. Recovery refuses a log
-    /// with a gap.
+    /// If `body` contains a different zxid, or if `zxid` does not follow the previous transaction. Recovery rejects a
+    /// log with a gap.
     pub fn append(&mut self, zxid: Zxid, body: &[u8]) -> Result<(), StoreError> {
         self.check()?;
         assert_eq!(body_zxid(body), Some(zxid), "the body must belong to the transaction");
@@ -124,7 +125,7 @@ impl LogWriter {
     /// Makes all appended transactions durable. Does nothing if there are no new ones.
     ///
     /// # Errors
-    /// If the disk fails, or has failed before. Any part of the appended records may then be on disk.
+    /// If the disk fails now or failed in an earlier call. Any part of the appended records may then be on disk.
     pub fn flush(&mut self) -> Result<(), StoreError> {
         self.check()?;
         self.write()?;
@@ -168,7 +169,7 @@ impl LogWriter {
         Some((&open.path, open.position))
     }
 
-    /// The last transaction appended or, initially, the one this writer continues from.
+    /// The last transaction appended. Before the first append, the transaction that this writer continues from.
     #[must_use]
     pub const fn last_zxid(&self) -> Zxid {
         self.last
@@ -188,8 +189,8 @@ impl LogWriter {
         result
     }
 
-    /// Creates a log file that begins with the transaction `first`. The file gets its final name only when its header
-    /// is durable, because Java ZooKeeper does not start if a log has no header.
+    /// Creates a log file that begins with the transaction `first`. The file gets its final name only once its header
+    /// is durable, because Java ZooKeeper refuses to start if a log file has no header.
     fn create(&mut self, first: Zxid) -> Result<(), StoreError> {
         let name = layout::log_name(first);
         let path = self.dir.join(&name);

@@ -1,4 +1,4 @@
-//! Simulates the start of a Java server on a simulated disk.
+//! Simulates a Java server starting up on a simulated disk.
 //!
 //! An ensemble member may switch between zebu and Java ZooKeeper at any restart, even after a crash, so both must
 //! always recover the same state from the same directory. This module applies Java ZooKeeper's recovery rules to a
@@ -16,25 +16,25 @@ use super::SimDisk;
 use crate::layout::VERSION_DIR;
 use crate::{Compression, Disk as _, RecoverySink, SnapshotFile, StoreOptions};
 
-/// First bytes of a log file.
+/// Magic bytes at the start of a log file.
 const LOG_MAGIC: &[u8] = b"ZKLG";
 const LOG_HEADER_BYTES: usize = 16;
-/// Length of a record's checksum and length field.
+/// Combined size of a record's checksum and length fields.
 const RECORD_HEAD_BYTES: usize = 12;
-/// End of a complete uncompressed snapshot: a serialized string of one character.
+/// Last bytes of a complete uncompressed snapshot: a serialized one-character string.
 const SNAPSHOT_END: &[u8] = b"\0\0\0\x01/";
 const SNAPSHOT_BYTES_MIN: usize = 10;
 
-/// The state of a server after its start.
+/// A server's state after startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ServerState {
-    /// Last transaction of the server's history.
+    /// Last transaction in the server's history.
     pub last: Zxid,
     /// The epoch that the server reports in an election.
     pub current: Epoch,
 }
 
-/// Reason why a Java server does not start.
+/// Why a Java server refuses to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     /// The end of a log is incomplete after a power failure. Java ZooKeeper treats this as damage, and an operator must
@@ -44,7 +44,7 @@ pub enum Refusal {
     Contradiction(String),
 }
 
-/// Simulates the start of a Java server with the directories in `options`. Passes the recovered state to `sink`.
+/// Simulates a Java server starting up with the directories in `options`. Passes the recovered state to `sink`.
 ///
 /// # Errors
 /// If a Java server would not start.
@@ -61,7 +61,7 @@ pub fn start(disk: &SimDisk, options: &StoreOptions, sink: &mut dyn RecoverySink
     Ok(ServerState { last, current })
 }
 
-/// Lists the files in `dir` whose names Java ZooKeeper reads as `<prefix>.<zxid>`, with any suffix, oldest first.
+/// Lists the files in `dir` whose names Java ZooKeeper parses as `<prefix>.<zxid>` plus any suffix, oldest first.
 #[must_use]
 pub fn files(disk: &SimDisk, dir: &Path, prefix: &str) -> Vec<(Zxid, PathBuf)> {
     let entries = disk.entries(dir).unwrap_or_default();
@@ -162,8 +162,7 @@ fn replay(disk: &SimDisk, files: &[(Zxid, PathBuf)], base: Zxid, sink: &mut dyn 
     Ok(last)
 }
 
-/// Returns the checksum and the body of the next record. Returns `None` at the end of the file or at an incomplete
-/// record.
+/// Returns the next record's checksum and body. Returns `None` at the end of the file or at an incomplete record.
 fn take_record(bytes: &[u8]) -> Result<Option<(i64, &[u8])>, &'static str> {
     let Some((head, rest)) = bytes.split_at_checked(RECORD_HEAD_BYTES) else {
         return Ok(None);
@@ -188,7 +187,7 @@ fn current_epoch(disk: &SimDisk, dir: &Path, last: Zxid) -> Result<Epoch, Refusa
     let of_data = last.epoch();
     let mut current = number("currentEpoch").unwrap_or(of_data);
     if of_data > current {
-        // Java ZooKeeper writes `currentEpoch` under this temporary name before it renames the file.
+        // Java ZooKeeper writes `currentEpoch` under this temporary name and then renames it into place.
         let Some(announced) = number("currentEpoch.tmp") else {
             let what = format!("the current epoch, {current}, is older than the last zxid, {last}");
             return Err(Refusal::Contradiction(what));

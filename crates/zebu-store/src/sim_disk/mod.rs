@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use self::state::State;
 use crate::{DirEntry, Disk, DiskFile, DiskLock};
 
-/// Size of a sector in bytes. A sector is written entirely or not at all.
+/// Sector size in bytes. A sector is written entirely or not at all.
 pub use crate::disk::SECTOR_BYTES;
 
 /// A simulated disk. All clones refer to the same disk, which outlives the server using it.
@@ -28,7 +28,7 @@ pub struct SimDisk {
     state: Arc<Mutex<State>>,
 }
 
-/// A fault during an operation that changes the disk.
+/// A fault injected into an operation that modifies the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The power fails during the operation, which may be partly complete. Every later call fails until
@@ -71,8 +71,8 @@ impl SimDisk {
         self.state().planned = Some((operation, fault));
     }
 
-    /// From now on, randomly fails about one in `one_in` of the operations that modify the disk. 0 disables these
-    /// failures.
+    /// From now on, makes each operation that modifies the disk fail with a probability of about 1 in `one_in`. 0
+    /// disables these failures.
     pub fn set_error_rate(&self, one_in: u64) {
         self.state().error_one_in = one_in;
     }
@@ -94,8 +94,8 @@ impl SimDisk {
         self.state().crashed
     }
 
-    /// Returns whether an operation has failed with an input/output error or because the disk was full. Only operations
-    /// since the last [`SimDisk::restart`] or [`SimDisk::kill`] count.
+    /// Returns whether an operation has failed with an I/O error or because the disk was full. Only operations since
+    /// the last [`SimDisk::restart`] or [`SimDisk::kill`] count.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.state().failed

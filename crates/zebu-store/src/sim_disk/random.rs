@@ -1,6 +1,6 @@
-//! Pseudorandom numbers from a seed.
+//! Seeded pseudorandom numbers.
 
-/// SplitMix64, a short pseudorandom number generator that is good enough to choose faults.
+/// SplitMix64, a small pseudorandom number generator that is good enough for choosing faults.
 #[derive(Clone, Debug)]
 pub(super) struct Random(u64);
 

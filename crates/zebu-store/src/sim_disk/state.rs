@@ -1,4 +1,4 @@
-//! State of the simulated disk, with the current and the durable contents.
+//! Simulated disk state, including both the current and the durable contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -9,7 +9,7 @@ use super::random::Random;
 use super::{Fault, SECTOR_BYTES, Tear};
 use crate::DirEntry;
 
-/// Inode number of every directory.
+/// Inode number shared by all directories.
 const DIRECTORY: u64 = 0;
 
 /// Inodes by path. Paths are compared as strings, because comparing their components takes several times as long and
@@ -444,11 +444,11 @@ impl State {
 }
 
 impl Inode {
-    /// Makes a random part of the unsynced changes durable and discards the others.
+    /// Makes a random subset of the unsynced changes durable and discards the rest.
     fn tear(&mut self, random: &mut Random, tear: Tear) {
         let changes = std::mem::take(&mut self.changes);
         let pieces: Vec<Change> = changes.iter().flat_map(Change::sectors).collect();
-        // Keep all changes in a quarter of the cases, none in another quarter, and some of them otherwise.
+        // Keep all changes a quarter of the time, none a quarter of the time, and only some of them otherwise.
         let keep = random.below(4);
         let prefix = random.below(pieces.len() as u64 + 1);
         for (index, piece) in pieces.into_iter().enumerate() {

@@ -1,4 +1,4 @@
-//! Snapshots. A snapshot is one file with the whole state at a zxid.
+//! Snapshots. A snapshot is a single file that holds the entire state as of a given zxid.
 //!
 //! [`zebu_proto::snapshot`] describes the layout. A seal is a checksum of all preceding uncompressed bytes, followed by
 //! an end mark. The optional sections after the first seal are untagged, so the reader identifies them by length: 33
@@ -23,15 +23,15 @@ pub use writer::SnapshotWriter;
 /// End mark that follows each checksum in a snapshot: the serialized string `/`. The checksum and this mark form a
 /// seal.
 const SEAL_END: [u8; 5] = *b"\0\0\0\x01/";
-/// Length of a seal, which is a checksum and [`SEAL_END`].
+/// Length of a seal: a checksum followed by [`SEAL_END`].
 const SEAL_BYTES: usize = 13;
 
-/// The digest of a tree at a zxid.
+/// A tree's digest as of a given zxid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotDigest {
     /// The transaction at which the digest was taken. May be later than the one in the snapshot's file name.
     pub zxid: Zxid,
-    /// Version of the digest algorithm: see [`zebu_proto::txn::TxnDigest::VERSION`].
+    /// Digest algorithm version: see [`zebu_proto::txn::TxnDigest::VERSION`].
     pub version: i32,
     /// The digest.
     pub digest: u64,

@@ -19,7 +19,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// which is a string.
 const SECTIONS_BYTES_MAX: usize = 1024;
 
-/// Contents of a loaded snapshot.
+/// Summary of a loaded snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Loaded {
     pub(crate) sessions: u64,
@@ -77,7 +77,7 @@ fn contents_look_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> bool {
     end == SEAL_END
 }
 
-/// Passes all contents of `snapshot` to `sink`, which must be empty, and verifies all checksums.
+/// Passes the entire contents of `snapshot` to `sink`, which must be empty, and verifies all checksums.
 ///
 /// # Errors
 /// If the snapshot is damaged, or `sink` refuses its contents. The state of the sink is then undefined.
@@ -132,10 +132,10 @@ enum Step {
     Last(Result<(), SinkError>),
 }
 
-/// Length of the last zxid and its seal.
+/// Size of a snapshot's last-zxid section, including its seal.
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
 
-/// The uncompressed bytes of a snapshot and their checksum.
+/// A snapshot's uncompressed bytes and their checksum.
 struct Stream<'a> {
     source: Box<dyn Read>,
     path: &'a Path,

@@ -15,7 +15,7 @@ use super::{SEAL_END, Sections, xerial};
 use crate::store::Shared;
 use crate::{Compression, DiskFile, SnapshotFile, StoreError, layout};
 
-/// Size of the buffer for writes to the file.
+/// Size of the file write buffer.
 const WRITE_BYTES: usize = 256 << 10;
 /// Number of bytes written between syncs. A single large sync at the end would stall log flushes on the same disk,
 /// because journalling file systems write out file data before committing other metadata changes.
@@ -23,7 +23,7 @@ const STEP_BYTES: u64 = 4 << 20;
 
 /// A snapshot that is being written. It has a temporary name until it is complete and durable.
 ///
-/// The store writes the header. The caller writes the sessions, the ACL table, the nodes and the end mark, in this
+/// The store writes the header. The caller writes the sessions, the ACL table, the nodes and the end mark, in that
 /// order (see [`zebu_proto::snapshot`]), and then calls [`SnapshotWriter::finish`]. Dropping an unfinished writer
 /// removes its file.
 pub struct SnapshotWriter {
@@ -166,7 +166,7 @@ impl SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if self.unfinished {
-            // If removal fails, the file is cleaned up at the next start.
+            // If removal fails, the file is cleaned up at the next startup.
             let _ = self.store.disk.remove(&self.temporary);
         }
     }

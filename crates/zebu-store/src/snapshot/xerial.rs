@@ -1,13 +1,13 @@
-//! The stream format of the Xerial snappy library, which Java ZooKeeper uses for snapshots with the suffix `.snappy`. A
-//! header is followed by blocks. Each block consists of an int length and a raw snappy block.
+//! The Xerial snappy library's stream format, which Java ZooKeeper uses for `.snappy` snapshots. A stream is a header
+//! followed by blocks, each consisting of an int length and a raw snappy block.
 
 use std::io::{self, Read, Write};
 
 /// Stream header: the magic bytes, version 1, and oldest compatible version 1.
 pub(super) const HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
-/// Uncompressed size of a block, in bytes. Same as the Xerial library's default.
+/// Uncompressed block size in bytes. Same as the Xerial library's default.
 const BLOCK_BYTES: usize = 32 << 10;
-/// Maximum size of a block, compressed or uncompressed. The library's block size is configurable, but always far
+/// Maximum block size, compressed or uncompressed. The Xerial library's block size is configurable, but always far
 /// smaller.
 const BLOCK_BYTES_MAX: usize = 64 << 20;
 

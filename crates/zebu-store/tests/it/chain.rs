@@ -1,4 +1,4 @@
-//! Recovery requires that snapshots and log files form a history without gaps.
+//! Tests that recovery requires snapshots and log files to form a history without gaps.
 
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, OpCode, Zxid};
@@ -131,8 +131,8 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
     }
 }
 
-/// A snapshot whose zxid has counter 0 may be a leader's tree, and contain transactions from the previous epoch that
-/// are not in any log.
+/// A snapshot whose zxid has counter 0 may be a leader's tree, so it may contain transactions from the previous epoch
+/// that are not in any log.
 #[test]
 fn a_damaged_snapshot_from_the_start_of_an_epoch_is_missed_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
@@ -376,8 +376,8 @@ fn recovery_fails_if_all_snapshots_are_damaged() {
     );
 }
 
-/// An operator restores a backup that consists of a single snapshot, and the copy is interrupted. Without this check,
-/// the server would start with an empty database and vote.
+/// An operator restores a backup that consists of a single snapshot, and the copy is interrupted. If recovery accepted
+/// this, the server would start with an empty database and vote.
 #[test]
 fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
     for (compression, suffix) in [(Compression::None, ""), (Compression::Gz, ".gz")] {
@@ -507,9 +507,10 @@ fn an_empty_directory_is_trusted_only_as_configured() {
     assert!(!trusted());
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     assert!(trusted());
-    // The marker file takes effect only once.
+    // The `initialize` marker file takes effect only once.
     assert!(!trusted());
-    // Startup removes the marker file even if there is data, so the server will not vote if it later loses that data.
+    // Startup removes the `initialize` marker even if there is data, so the server will not vote if it later loses that
+    // data.
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     write_snapshot(&bench.open(), 0, 3, Sections::default());
     assert!(trusted());
@@ -536,11 +537,11 @@ fn a_directory_is_not_trusted_while_it_is_refilled() {
     assert!(!trusted() && !trusted());
     refill(None);
     assert!(trusted());
-    // A Java server has joined a later epoch, and left the file.
+    // A Java server has joined a later epoch without removing `zebu.refilling`.
     refill(Some(5));
     follow(6);
     assert!(trusted());
-    // The operator begins a new ensemble with this data.
+    // The operator starts a new ensemble from this data.
     refill(Some(7));
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     assert!(trusted() && trusted());

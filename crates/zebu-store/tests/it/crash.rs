@@ -35,8 +35,8 @@ fn body(zxid: i64) -> Vec<u8> {
     txn(zxid, Dice::new(zxid.cast_unsigned()).below(1500))
 }
 
-/// Runs a server once: opens the store, checks the recovered state, and processes `batches` batches of transactions.
-/// Stops at the first failed operation.
+/// Simulates one server run: opens the store, checks the recovered state, and processes `batches` batches of
+/// transactions. Stops at the first failed operation.
 fn run_server(disk: &SimDisk, promised: &mut Promised, dice: &mut Dice, batches: usize) -> Result<(), StoreError> {
     let compression = [Compression::None, Compression::Gz, Compression::Snappy][dice.below(3)];
     let options = StoreOptions {
@@ -306,7 +306,7 @@ fn a_failed_flush_is_final() {
     }
 }
 
-/// Regression test: when syncing a new directory's parent failed, the sync was not retried at the next start.
+/// Regression test: when syncing a new directory's parent failed, the sync was not retried at the next startup.
 #[test]
 fn a_directory_that_one_start_failed_to_sync_is_synced_by_the_next() {
     for seed in 0..20 {
@@ -371,7 +371,7 @@ fn a_power_failure_during_a_truncation_leaves_a_valid_log() {
             let base = recovered.snapshot.unwrap().zxid.0;
             assert!(recovered.last_zxid.0 >= to, "operation {operation}, seed {seed}");
             assert_eq!(seen.zxids(), (base + 1..=recovered.last_zxid.0).collect::<Vec<_>>());
-            // A second truncation completes the first one.
+            // Truncating again finishes the interrupted truncation.
             assert_eq!(store.truncate_log(Zxid(to)).unwrap(), Zxid(to));
             let (_, recovered) = recover(&store).unwrap();
             assert_eq!(recovered.last_zxid, Zxid(to));
@@ -380,7 +380,7 @@ fn a_power_failure_during_a_truncation_leaves_a_valid_log() {
     }
 }
 
-/// Regression test: when syncing a truncated log failed, the sync was not retried at the next start. A power failure
+/// Regression test: when syncing a truncated log failed, the sync was not retried at the next startup. A power failure
 /// then brought back the removed transactions, followed by newer ones that conflicted with them.
 #[test]
 fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
@@ -419,8 +419,8 @@ fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
     }
 }
 
-/// If the directories are separate, syncing one does not sync the other. The old log must not be removed before the
-/// snapshot that replaces it is durable.
+/// If the snapshot and log directories are separate, syncing one does not sync the other. The old log must not be
+/// removed until the snapshot that replaces it is durable.
 #[test]
 fn two_failed_installations_and_a_power_failure_lose_no_history() {
     let apart = StoreOptions {
@@ -437,9 +437,9 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
         disk
     };
     let install = |disk: &SimDisk| install_snapshot(&open(disk)?, new, 3);
-    // Each test case has three runs with one fault each. The first fault hits the sync after the installed snapshot was
-    // renamed, the second hits the sync after the old snapshot was removed, and the third hits any later operation. The
-    // ranges also include neighbouring operations, in case the order of operations changes.
+    // Each test case runs the server three times, with one fault per run. The first fault hits the sync after the
+    // installed snapshot is renamed, the second hits the sync after the old snapshot is removed, and the third hits any
+    // later operation. The ranges also include neighbouring operations, in case the order of operations changes.
     let operations =
         (3..6).flat_map(|first| (0..4).flat_map(move |second| (0..5).map(move |third| (first, second, third))));
     for (first, second, third) in operations {
@@ -464,7 +464,7 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
     }
 }
 
-/// Java ZooKeeper does not sync its snapshots, so the truncation must sync them.
+/// Java ZooKeeper does not sync its snapshots, so truncation has to.
 #[test]
 fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
     for seed in 0..20 {

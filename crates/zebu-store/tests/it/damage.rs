@@ -36,7 +36,7 @@ fn len() -> usize {
     txn(1, 100).len() + RECORD_OVERHEAD
 }
 
-/// Returns the offset of record number `zxid`.
+/// Returns the offset of the record for transaction `zxid`.
 fn start(zxid: i64) -> usize {
     HEADER + usize::try_from(zxid - 1).unwrap() * len()
 }
@@ -65,7 +65,7 @@ fn a_flipped_bit_is_refused_unless_it_is_in_the_last_record() {
             let result = bench.recover();
             match index {
                 0..4 => assert!(result.is_err(), "byte {index}"),
-                // The version and the database id are ignored, as in Java ZooKeeper.
+                // The header's version and database id are ignored, as in Java ZooKeeper.
                 4..HEADER => check_prefix(&result.unwrap().0, COUNT),
                 _ => check_flipped(&bench, &name, index, result),
             }
@@ -83,7 +83,7 @@ fn check_flipped(bench: &Bench, name: &str, index: usize, result: Result<(Seen, 
             check_prefix(&seen, COUNT - 1);
             let cut = &recovered.cuts[0];
             assert_eq!(cut.offset, offset as u64);
-            // Recovery saved a copy of the removed bytes, and the next start finds a valid log.
+            // Recovery saved a copy of the removed bytes, and the next startup finds a valid log.
             let kept = bench.disk.contents(cut.kept.as_ref().unwrap()).unwrap();
             assert!(kept.len() >= len() - 1);
             let (seen, recovered) = bench.recover().unwrap();
@@ -146,7 +146,7 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
             if first == COUNT || (nothing_follows && !bench.exists("zebu.newest-log")) {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
-                // Recovery fails here, because either the flush mark shows that the damage precedes the last batch, or
+                // Recovery must fail, because either the flush mark shows that the damage precedes the last batch, or
                 // complete records follow the damage.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
@@ -277,7 +277,7 @@ fn a_partial_write_of_a_java_server_with_a_full_disk_is_skipped() {
                 }
                 more => panic!("{place}: {more:?}"),
             }
-            // The next start finds no partial write, and new transactions can be appended.
+            // The next startup finds no partial write, and new transactions can be appended.
             let store = bench.open();
             let (seen, recovered) = recover(&store).unwrap();
             check_prefix(&seen, COUNT);

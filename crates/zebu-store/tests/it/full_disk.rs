@@ -51,7 +51,7 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
             Err(error) => panic!("{error}"),
         }
     }
-    // The disk can fill up at three points: creating, writing or syncing the backup file.
+    // The disk can fill up at three points: while the backup file is being created, written or synced.
     assert_eq!(starts_without_copy, 3);
 }
 

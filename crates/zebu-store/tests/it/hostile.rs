@@ -5,7 +5,7 @@ use zebu_store::Sections;
 
 use crate::support::{Bench, log_bytes, txn, write_snapshot};
 
-/// A change to the bytes of a valid file.
+/// A mutation applied to a valid file.
 #[derive(Clone, Debug)]
 enum Change {
     Set(usize, u8),

@@ -1,5 +1,4 @@
-//! Tests the recovery of data directories written by Java servers. `testdata/README.md` describes how they were
-//! created.
+//! Tests recovery from data directories written by Java servers. `testdata/README.md` describes how they were created.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -13,8 +13,7 @@ use crate::support::{Seen, install_snapshot, recover, snapshot_body, txn, write_
 
 const EPOCH: i64 = 1 << 32;
 
-/// Simulates the start of a Java server with the directories in `options`. Returns its state and all data that it
-/// loaded.
+/// Simulates a Java server starting up with the directories in `options`. Returns its state and all the data it loaded.
 fn java_start(disk: &SimDisk, options: &StoreOptions) -> Result<(Seen, ServerState), Refusal> {
     let mut seen = Seen::default();
     let state = java::start(disk, options, &mut seen)?;
@@ -60,7 +59,7 @@ fn append(store: &Store, after: Zxid, parts: &[(u32, std::ops::RangeInclusive<i6
 struct DiskWork {
     name: &'static str,
     run: fn(&Store) -> Result<(), StoreError>,
-    /// Returns whether this is a valid state to recover, wherever the operation was interrupted.
+    /// Returns whether a recovered state is valid, no matter where the operation was interrupted.
     is_valid: fn(ServerState) -> bool,
 }
 
@@ -170,8 +169,8 @@ fn java_zookeeper_and_zebu_recover_the_same_state_after_a_crash() {
     }
 }
 
-/// A Java server writes a leader's tree to a temporary file. If interrupted, it loads the tree from that temporary file
-/// at the next start.
+/// A Java server writes a leader's tree to a temporary file. If interrupted, it loads the tree from that file at the
+/// next startup.
 #[test]
 fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     for ending in ["tmp", "zebu-tmp", "zebu-install"] {
@@ -197,8 +196,8 @@ fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     }
 }
 
-/// An early version of zebu (format 1) was interrupted while it removed the old history. No server has used the
-/// directory since.
+/// An early version of zebu (format 1) was interrupted while removing the old history. No server has used the directory
+/// since.
 #[test]
 fn an_installation_of_format_1_is_completed_if_no_server_continued_from_it() {
     for newer in [5 * EPOCH + 4, 2 * EPOCH + 30] {

@@ -1,4 +1,4 @@
-//! Reading a part of the log for a learner.
+//! Tests reading part of the log for a learner.
 
 use zebu_proto::Zxid;
 use zebu_store::Sections;

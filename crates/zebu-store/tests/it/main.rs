@@ -1,4 +1,4 @@
-//! Tests of the store through its public interface.
+//! Tests the store through its public interface.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod chain;

@@ -43,7 +43,7 @@ fn apart(log_dir: &str) -> StoreOptions {
     }
 }
 
-/// The log disk is not mounted, so the evidence that a log is missing cannot come from that disk.
+/// The log disk is not mounted, so recovery must detect the missing log without relying on that disk.
 #[test]
 fn a_server_does_not_start_without_the_disk_of_its_log() {
     let disk = SimDisk::new(1);
@@ -67,7 +67,7 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     disk.damage(Path::new("/moved/version-2/log.1"), |bytes| *bytes = log);
     assert_eq!(recover(&open("/moved")).unwrap().1.last_zxid, Zxid(5));
 
-    // A later snapshot replaces the log.
+    // Once a later snapshot covers the log, the log is no longer needed.
     write_snapshot(&open("/logs"), 5, 3, Sections::default());
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }
@@ -133,8 +133,8 @@ fn a_log_file_removed_by_a_java_server_is_not_required_in_later_epochs() {
     recover(&store).unwrap();
 }
 
-/// A zebu server accepted a leader's epoch and stopped. A Java server then started in the same directory with the same
-/// leader, and removed the log file.
+/// A zebu server accepted a leader's epoch and stopped. A Java server then started in the same directory, followed the
+/// same leader, and removed the log file.
 #[test]
 fn a_log_file_removed_in_an_epoch_accepted_before_is_not_required() {
     let disk = SimDisk::new(1);

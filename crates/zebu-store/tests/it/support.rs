@@ -80,7 +80,7 @@ fn byte(zxid: i64) -> u8 {
     u8::try_from(zxid & 0x7f).unwrap()
 }
 
-/// Creates the record of transaction `zxid`, with `size` bytes of data that depend on `zxid`.
+/// Creates the log record for transaction `zxid`, with `size` bytes of data derived from `zxid`.
 pub(crate) fn txn(zxid: i64, size: usize) -> Vec<u8> {
     let txn = Txn::SetData {
         path: format!("/node-{zxid:012}"),
@@ -162,7 +162,7 @@ pub(crate) fn write_log(store: &Store, after: i64, zxids: impl IntoIterator<Item
     writer.flush().unwrap();
 }
 
-/// Pseudorandom numbers from a seed, used to choose the next step of a test.
+/// Seeded pseudorandom numbers, used to choose a test's next step.
 #[derive(Debug)]
 pub(crate) struct Dice(u64);
 
@@ -179,7 +179,7 @@ impl Dice {
     }
 }
 
-/// Returns the contents of a log file as a Java server writes them, but without preallocated space.
+/// Returns a log file's contents as a Java server would write them, but without preallocated space.
 pub(crate) fn log_bytes(records: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0".to_vec();
     for body in records {
@@ -190,7 +190,7 @@ pub(crate) fn log_bytes(records: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// Length of a record without its body.
+/// Record size excluding the body.
 pub(crate) const RECORD_OVERHEAD: usize = 13;
 
 /// A data directory on a simulated disk. Tests can add any file to it.

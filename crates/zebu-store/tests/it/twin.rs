@@ -14,7 +14,7 @@ enum Step {
     Roll,
     Snapshot,
     Purge,
-    /// Kills the process and starts it again.
+    /// Kills and restarts the process.
     Kill,
     /// Removes this many transactions from the end of the log.
     Truncate(usize),
@@ -34,7 +34,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..80)
 }
 
-/// The expected contents of the log.
+/// The expected log contents.
 #[derive(Debug, Default)]
 struct LogModel {
     flushed: Vec<(i64, usize)>,

@@ -39,8 +39,8 @@ fn epochs_written_by_zebu_and_by_java_are_read() {
     assert!(matches!(error, StoreError::NotANumber { .. }), "{error}");
 }
 
-/// With `db.autocreate=false`, a Java server without data writes -1 to both epoch files. It may then be interrupted
-/// while it receives its first tree from a leader.
+/// With `db.autocreate=false`, a Java server with no data writes -1 to both epoch files. It may then be interrupted
+/// while receiving its first tree from a leader.
 #[test]
 fn java_member_that_never_had_data_is_accepted() {
     let bench = Bench::without_snapshot();
@@ -251,7 +251,7 @@ fn truncation_keeps_transactions_that_only_a_later_snapshot_has() {
         let error = store.truncate_log(Zxid(15)).unwrap_err();
         assert!(matches!(error, StoreError::TruncateImpossible { .. }), "{error}");
         assert_eq!((names_of(&store), recover(&store).unwrap().1.last_zxid), before);
-        // The log has this transaction, so nothing is lost.
+        // Transaction 10 is in the log, so truncating to it loses nothing.
         assert_eq!(store.truncate_log(Zxid(10)).unwrap(), Zxid(10));
     }
 }
@@ -260,9 +260,9 @@ fn names_of(store: &zebu_store::Store) -> (usize, usize) {
     (store.logs().unwrap().len(), store.snapshots().unwrap().len())
 }
 
-/// Simulates a power failure at each disk operation while the data is replaced with a leader's tree. Recovery must find
-/// either the old history or the new state. If the old history extends beyond the new state, its last transactions may
-/// be lost.
+/// Simulates a power failure at each disk operation while the data is being replaced with a leader's tree. Recovery
+/// must find either the old history or the new state. If the old history extends beyond the new state, its last
+/// transactions may be lost.
 #[test]
 fn installing_a_leaders_state_is_atomic() {
     // The leader may lack this server's last transactions, so the leader's tree can have a lower zxid (12) than the

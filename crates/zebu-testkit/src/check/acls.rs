@@ -6,7 +6,7 @@ use super::{History, Property, describe};
 use crate::client::Stat;
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// A reply that contains the version of a node's ACL.
+/// A reply that reveals a node's ACL version.
 struct Sight<'a> {
     zxid: i64,
     stat: Stat,
@@ -15,7 +15,7 @@ struct Sight<'a> {
     record: &'a Record,
 }
 
-/// Checks the contents and versions of the ACLs of all nodes.
+/// Checks every node's ACL contents and versions.
 pub(super) fn check(history: &mut History<'_>) {
     let mut sights: BTreeMap<&str, Vec<Sight<'_>>> = BTreeMap::new();
     for record in history.records {

@@ -1,4 +1,4 @@
-//! Checks child lists and the names of sequential nodes.
+//! Checks child lists and sequential node names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,7 +43,7 @@ pub(crate) fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
-/// Returns the name of a sequential node without its sequence number.
+/// Returns a sequential node's name without its sequence number.
 fn stem(name: &str) -> &str {
     name.trim_end_matches(|digit: char| digit.is_ascii_digit())
 }
@@ -99,7 +99,7 @@ pub(super) fn paths(history: &mut History<'_>) -> Paths {
     paths
 }
 
-/// A change to the children of a folder, or an observation of them. A folder is a node with children.
+/// A change to a folder's children, or an observation of them. A folder is a node with children.
 enum Change<'a> {
     Made(&'a str),
     Gone(&'a str),
@@ -124,7 +124,7 @@ impl Change<'_> {
     }
 }
 
-/// All that the history says about one folder.
+/// Everything that the history reveals about one folder.
 #[derive(Default)]
 struct Folder<'a> {
     changes: Vec<(i64, Change<'a>)>,
@@ -314,7 +314,7 @@ impl Walk<'_, '_> {
     }
 }
 
-/// Returns whether a path ends with a sequence number, as appended by the server to sequential nodes.
+/// Returns whether a path ends with the kind of sequence number that the server appends to sequential nodes.
 fn is_numbered(path: &str) -> bool {
     path.rsplit('-').next().is_some_and(|number| number.len() == 10)
 }

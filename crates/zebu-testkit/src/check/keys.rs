@@ -1,5 +1,5 @@
-//! Checks the lifecycle of each node: its creation, each new version of its data, and its deletion. Sorts all replies
-//! about a node by zxid, and checks them one by one.
+//! Checks each node's lifecycle: its creation, each new version of its data, and its deletion. Sorts all replies about
+//! a node by zxid, and checks them one by one.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -70,11 +70,11 @@ pub(super) fn is_of_servers(path: &str) -> bool {
     path.starts_with("/zookeeper/")
 }
 
-/// What one reply shows about a node at a certain zxid.
+/// What one reply reveals about a node at a given zxid.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     zxid: i64,
-    /// Index of the record with this reply.
+    /// Index of the history record that holds the reply.
     record: usize,
     what: What,
 }
@@ -83,7 +83,7 @@ pub(super) struct Event {
 /// effects, then observations.
 #[derive(Clone, Debug, PartialEq)]
 enum What {
-    /// A check in a successful multi: before the multi, the node existed with this version (−1 for any).
+    /// A check request in a successful multi: the node existed with this version (−1 for any) before the multi ran.
     Met { version: i32 },
     /// The node was created.
     Made { value: String },
@@ -127,13 +127,13 @@ impl What {
 }
 
 impl Event {
-    /// The node appears in a list of its parent's children.
+    /// The node appears in its parent's child list.
     pub(super) fn present(zxid: i64, record: usize) -> Self {
         let what = What::Present;
         Self { zxid, record, what }
     }
 
-    /// The node is missing from a list of its parent's children, or its parent was deleted.
+    /// The node is missing from its parent's child list, or its parent was deleted.
     pub(super) fn absent(zxid: i64, record: usize) -> Self {
         let what = What::Absent;
         Self { zxid, record, what }
@@ -155,9 +155,9 @@ struct Known {
     creates: Vec<(usize, i32)>,
     sets: Vec<(usize, i32)>,
     deletes: Vec<(usize, i32)>,
-    /// The kind of the node, if the history contains the request that created it.
+    /// The node's create mode, if the history contains the request that created it.
     mode: Option<Mode>,
-    /// Id of the session that owns an ephemeral node.
+    /// Id of the owning session, if the node is ephemeral.
     owner: Option<i64>,
     /// Send time of the first request that may have deleted a child.
     child_deleted_ns: Option<u64>,
@@ -362,8 +362,8 @@ fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     })
 }
 
-/// Returns the node that caused a request to be refused, and the state it must have been in. Returns `None` if no tree
-/// state could explain the error.
+/// Returns the node that caused a request to be refused, and the state the node must have been in. Returns `None` if no
+/// tree state could explain the error.
 fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     let path = request.path()?;
     Some(match (request, code) {
@@ -405,7 +405,7 @@ struct State {
     touched_ns: u64,
 }
 
-/// Accepts any version.
+/// A version range that matches any version.
 const ANY: RangeInclusive<i32> = -1..=i32::MAX;
 
 /// The kind of an unanswered write.
@@ -516,8 +516,8 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // An unanswered write cannot explain a mismatch here: the data identifies the write, so its zxid is already
-        // known.
+        // An unanswered write cannot explain a mismatch with the data that was read: the data identifies the write, so
+        // its zxid is already known.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -573,8 +573,7 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Checks that it is possible for the node to exist: either it is known to, or an unanswered create may have
-    /// created it.
+    /// Checks that the node could exist: either it is known to exist, or an unanswered create may have created it.
     fn appear(&mut self, event: &Event, complaint: &str) {
         if self.state.is_some() {
             return;
@@ -585,8 +584,8 @@ impl Life<'_, '_> {
         self.state = Some(State::unseen());
     }
 
-    /// Checks that it is possible for the node to be absent. If the node was known to exist, something must have
-    /// removed it: an unanswered delete, the end of its session, or automatic deletion by the server.
+    /// Checks that the node could be absent. If the node was known to exist, something must have removed it: an
+    /// unanswered delete, the end of its session, or automatic deletion by the server.
     fn vanish(&mut self, event: &Event, complaint: &str) {
         let touched_ns = self.state.take().map_or(0, |state| state.touched_ns);
         let returned_ns = self.history.records[event.record].returned_ns;

@@ -7,14 +7,14 @@ use super::{History, Property, describe};
 use crate::history::{Answer, Outcome, Record, Request};
 use crate::load::worker::{LOCK, LOCKED, number};
 
-/// The range of zxids in which a node held the lock for its session.
+/// The zxid range during which a node held the lock for its session.
 #[derive(Clone, Debug)]
 struct Hold {
     /// Zxid of the first child list in which the node had the lowest sequence number.
     from: i64,
     /// The last zxid at which the node is known to have existed.
     to: i64,
-    /// Index of the record that shows `from`.
+    /// Index of the history record containing the child list read at zxid `from`.
     record: usize,
 }
 
@@ -75,7 +75,7 @@ fn holds(history: &History<'_>) -> BTreeMap<String, Hold> {
                     hold.to = hold.to.max(*zxid);
                 }
             }
-            // The node still existed at the zxid before its deletion.
+            // The node still existed at the zxid just before its deletion.
             (Request::Delete { path, .. }, _) => {
                 if let Some(hold) = holds.get_mut(path) {
                     hold.to = hold.to.max(zxid - 1);
@@ -87,7 +87,7 @@ fn holds(history: &History<'_>) -> BTreeMap<String, Hold> {
     holds
 }
 
-/// Returns the nodes in the lock's queue, each with the session that created it.
+/// Returns the nodes in the lock queue, each with the session that created it.
 fn own_nodes(history: &History<'_>) -> BTreeMap<String, i64> {
     let made = |record: &Record| match &record.outcome {
         Outcome::Done {
@@ -108,7 +108,7 @@ fn fenced_by(record: &Record) -> Option<&str> {
     }
 }
 
-/// Checks that the lock holders write to [`LOCKED`] in the order of their sequence numbers.
+/// Checks that lock holders write to [`LOCKED`] in sequence number order.
 fn fences(history: &History<'_>) -> Vec<String> {
     let mut writes: Vec<(i64, Option<i64>, usize)> = Vec::new();
     for (index, record) in history.records.iter().enumerate() {

@@ -1,8 +1,8 @@
 //! Checks a history against ZooKeeper's guarantees.
 //!
 //! Every write that ZooKeeper executes has a zxid, and zxids totally order the writes. Since replies carry zxids, the
-//! checker knows the order and can check every reply against it. Unlike a checker for a store that hides its order, it
-//! does not have to search for a valid one.
+//! checker knows the order and can check every reply against it. It does not have to search for a valid order, as it
+//! would for a store that hides its write order.
 //!
 //! The outcome of an unanswered write is *unknown*: it was executed either once or not at all. If a client has read the
 //! write's data, the write was executed and its zxid is known. Each remaining unknown write may account for one
@@ -60,13 +60,13 @@ pub enum Property {
     Ephemerals,
     /// If a connection breaks, the server does not skip a request and then execute a later one.
     Skipped,
-    /// Watches report each change once, and before any reply that reflects the change.
+    /// Watches report each change once, before any reply that reflects the change.
     Watches,
     /// The lock has at most one holder at a time.
     Locks,
-    /// At the end, all servers have the same tree.
+    /// At the end of the test run, all servers have the same tree.
     Trees,
-    /// Each reply can be decoded and belongs to the oldest outstanding request.
+    /// Every reply can be decoded and matches the oldest outstanding request.
     Answers,
     /// No server exits unexpectedly, and every stopped server can start again.
     Servers,
@@ -94,7 +94,7 @@ pub struct Report {
     pub violations: Vec<Violation>,
     /// Descriptions of stale reads, which returned outdated state despite a preceding `sync`.
     pub stale: Vec<String>,
-    /// Number of reads after a `sync`.
+    /// Number of reads that followed a `sync`.
     pub syncs: u64,
     /// Number of requests.
     pub requests: u64,
@@ -106,13 +106,13 @@ pub struct Report {
     pub resolved: u64,
     /// Number of sessions.
     pub sessions: u64,
-    /// Number of times a client held the lock.
+    /// Number of lock acquisitions.
     pub holds: u64,
     /// Number of watch events.
     pub events: u64,
 }
 
-/// The records of all clients, and the facts that the checks derive from them.
+/// All clients' records, and the facts that the checks derive from them.
 struct History<'a> {
     records: &'a [Record],
     /// Zxids of unanswered writes known to have been executed, keyed by record index.
@@ -127,7 +127,7 @@ struct History<'a> {
     violations: Vec<Violation>,
 }
 
-/// Facts about the lifetime of a session.
+/// Facts about a session's lifetime.
 #[derive(Clone, Copy, Debug, Default)]
 struct Session {
     /// Highest zxid in a reply to the session. The session still existed at that zxid.
@@ -219,7 +219,7 @@ pub fn check(records: &[Record]) -> Report {
     }
 }
 
-/// Formats a record in one line.
+/// Formats a record as a single line.
 fn describe(record: &Record) -> String {
     format!(
         "[{:.6}..{:.6} client {} session {:#x} server {}] {:?} -> {}",

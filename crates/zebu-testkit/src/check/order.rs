@@ -37,7 +37,7 @@ impl Answered {
         Self { steps }
     }
 
-    /// Returns the highest zxid in any reply that arrived before this time.
+    /// Returns the highest zxid in any reply that arrived before `time_ns`.
     pub(super) fn before(&self, time_ns: u64) -> i64 {
         let count = self.steps.partition_point(|(returned, _)| *returned < time_ns);
         count.checked_sub(1).map_or(0, |last| self.steps[last].1)

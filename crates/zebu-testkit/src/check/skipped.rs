@@ -1,9 +1,9 @@
 //! Checks that a server does not skip a request and execute a later one when a connection breaks. A server must execute
-//! the requests of a session in order.
+//! a session's requests in order.
 //!
-//! Whether a request was executed can be determined only if no other request can undo its effect. The checker therefore
-//! looks only at nodes that are never deleted, and counts two kinds of writes: sets, which increment the node's
-//! version, and child creates, which increment its count of children ever created.
+//! The checker can tell whether a request was executed only if no other request can undo its effect. It therefore looks
+//! only at nodes that are never deleted, and counts two kinds of writes: sets, which increment the node's version, and
+//! child creates, which increment its count of children ever created.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::{History, Property};
 use crate::client::{Mode, Stat};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// Writes that increase the same counter of a node, for example its version.
+/// Writes that increment the same counter on a node, such as its version.
 #[derive(Default)]
 struct Count {
     /// Zxids of the writes that were executed.
@@ -23,7 +23,7 @@ struct Count {
 }
 
 impl Count {
-    /// Returns how many writes must have been executed up to and including this zxid.
+    /// Returns how many writes must have been executed up to and including `zxid`.
     fn until(&self, zxid: i64) -> i64 {
         let is_past = |other: &&i64| **other <= zxid;
         let count = self.done.iter().filter(is_past).count() + self.due.iter().filter(is_past).count();
@@ -105,7 +105,7 @@ pub(super) fn check(history: &mut History<'_>) {
 struct Creation(usize);
 
 impl Creation {
-    /// Returns whether the node certainly existed when the server received the request with this index.
+    /// Returns whether the node is known to have existed when the server received the request at `index`.
     fn is_before(&self, index: usize, records: &[Record]) -> bool {
         let (creation, request) = (&records[self.0], &records[index]);
         let is_same_connection = (creation.client, creation.connection) == (request.client, request.connection);

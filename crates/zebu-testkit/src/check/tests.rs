@@ -120,7 +120,7 @@ fn a_missing_event_is_found() {
     is_found(Plant::LostEvent);
 }
 
-/// Creates a record of client 1 in session 1.
+/// Creates a record for client 1 in session 1.
 fn record(sent_ns: u64, request: Request, outcome: Outcome) -> Record {
     Record {
         client: 1,

@@ -8,14 +8,14 @@ use super::{History, Property, describe};
 use crate::client::Event;
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// What a watch observes: the data of a node or the list of its children.
+/// What a watch observes: a node's data or its child list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Data,
     Children,
 }
 
-/// Zxids of all changes to each path, with separate entries for its data and its list of children.
+/// Zxids of all changes to each path, with separate entries for its data and its child list.
 type Changes<'a> = BTreeMap<(Kind, &'a str), Vec<i64>>;
 
 /// A session's watches, each with the zxid of the state it was set on.
@@ -88,7 +88,7 @@ pub(super) fn check(history: &mut History<'_>) -> u64 {
     count
 }
 
-/// Returns the kinds of watches that an event triggers and removes.
+/// Returns the kinds of watches that an event triggers and thereby clears.
 fn kinds(event: &Event) -> &'static [Kind] {
     match event.kind {
         Event::DATA => &[Kind::Data],
@@ -98,8 +98,7 @@ fn kinds(event: &Event) -> &'static [Kind] {
     }
 }
 
-/// Returns what a read observes (the data of a node or the list of its children), and the zxid of the last change to
-/// it.
+/// Returns what a read observes (a node's data or its child list), and the zxid of the last change to it.
 fn shown(record: &Record) -> Option<((Kind, &str), i64)> {
     let Outcome::Done { answer, .. } = &record.outcome else {
         return None;

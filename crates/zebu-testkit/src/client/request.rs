@@ -1,4 +1,4 @@
-//! Requests and the contents of their replies.
+//! Requests and their reply bodies.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::wire::{Reader, Writer};
 use super::{Reply, bad, code};
 
-/// An entry of an access control list.
+/// An access control list entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
     /// Sum of the permission bits: read 1, write 2, create 4, delete 8, admin 16.
@@ -34,16 +34,16 @@ impl Acl {
     }
 }
 
-/// Metadata of a node, as sent to clients.
+/// Node metadata, as sent to clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stat {
     /// Zxid of the transaction that created the node.
     pub czxid: i64,
     /// Zxid of the transaction that last set the data.
     pub mzxid: i64,
-    /// Creation time, in milliseconds since 1970.
+    /// Creation time, in milliseconds since the Unix epoch.
     pub ctime: i64,
-    /// Time when the data was last changed, in milliseconds since 1970.
+    /// Time of the last data change, in milliseconds since the Unix epoch.
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
@@ -53,7 +53,7 @@ pub struct Stat {
     pub aversion: i32,
     /// Id of the session that owns an ephemeral node; 0 for other nodes.
     pub ephemeral_owner: i64,
-    /// Length of the data in bytes.
+    /// Data length in bytes.
     pub data_length: i32,
     /// Number of children.
     pub num_children: i32,
@@ -61,7 +61,7 @@ pub struct Stat {
     pub pzxid: i64,
 }
 
-/// The kind of a new node.
+/// The kind of node to create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Mode {
     /// Exists until a client deletes it.
@@ -74,8 +74,7 @@ pub enum Mode {
     EphemeralSequential,
     /// A container: the server deletes the node after its last child has been deleted.
     Container,
-    /// A node with a time to live: the server deletes it once it has been childless and unchanged for this many
-    /// milliseconds.
+    /// A TTL node: the server deletes it once it has been childless and unchanged for this many milliseconds.
     Ttl(i64),
     /// Like [`Mode::Ttl`], but the server appends a sequence number to the name.
     TtlSequential(i64),
@@ -115,7 +114,7 @@ pub enum Op {
     Create {
         /// Path of the node. For a sequential node, this excludes the sequence number.
         path: String,
-        /// Data. Null differs from empty data.
+        /// The node's data. Null is distinct from empty data.
         data: Option<Vec<u8>>,
         /// The ACL.
         acl: Vec<Acl>,
@@ -138,7 +137,7 @@ pub enum Op {
         /// Required data version; −1 for any.
         version: i32,
     },
-    /// Checks the data version of a node. Allowed only in a multi.
+    /// Checks a node's data version. Allowed only in a multi.
     Check {
         /// Path.
         path: String,
@@ -154,7 +153,7 @@ pub enum Op {
         /// Required ACL version; −1 for any.
         version: i32,
     },
-    /// Executes either all of these requests or none.
+    /// Executes the requests atomically: either all of them or none.
     Multi(Vec<Self>),
     /// Reads a node's data and Stat.
     Get(String),
@@ -162,29 +161,29 @@ pub enum Op {
     Children(String),
     /// Like [`Op::Get`], but also sets a watch on the node's data.
     GetAndWatch(String),
-    /// Like [`Op::Children`], but also sets a watch on the list of children.
+    /// Like [`Op::Children`], but also sets a watch on the child list.
     ChildrenAndWatch(String),
     /// Re-registers a previous connection's watches on a new connection.
     SetWatches {
         /// Last zxid that the client has seen. If a watched node has changed since then, the server sends the event
         /// immediately.
         zxid: i64,
-        /// Nodes with a watch on their data.
+        /// Paths with a data watch.
         data: Vec<String>,
-        /// Nodes with a watch on their children.
+        /// Paths with a child watch.
         children: Vec<String>,
     },
     /// Reads a node's ACL and Stat.
     GetAcl(String),
     /// Changes the server list. The reply contains the data (the new list) and Stat of `/zookeeper/config`.
     Reconfig {
-        /// Comma-separated configuration lines of the servers to add or change.
+        /// Comma-separated configuration lines for the servers to add or change.
         joining: Option<String>,
         /// Comma-separated ids of the servers to remove.
         leaving: Option<String>,
-        /// Comma-separated configuration lines of all servers. Used instead of `joining` and `leaving`.
+        /// Comma-separated configuration lines for all servers. Used instead of `joining` and `leaving`.
         members: Option<String>,
-        /// Required version of the server list; −1 for any.
+        /// Required server list version; −1 for any.
         version: i64,
     },
     /// Authenticates the client.
@@ -202,14 +201,14 @@ pub enum Op {
     Close,
     /// A request that no client library sends.
     Odd {
-        /// Operation code of the request.
+        /// The request's opcode.
         number: i32,
-        /// The bytes after the request header.
+        /// The request body, without the header.
         body: Vec<u8>,
     },
 }
 
-/// The contents of a reply, without its header.
+/// A decoded reply body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// A reply without a body: either a plain success or an error.
@@ -218,36 +217,36 @@ pub enum Answer {
     Created {
         /// Path of the node. For a sequential node, this includes the sequence number.
         path: String,
-        /// Stat of the node. Absent in a multi.
+        /// The new node's Stat. Absent in a multi.
         stat: Option<Stat>,
     },
-    /// The Stat of a changed node.
+    /// The modified node's Stat.
     Stat(Stat),
-    /// Data and Stat of a node.
+    /// A node's data and Stat.
     Data(Option<Vec<u8>>, Stat),
-    /// Names of a node's children, and the node's Stat.
+    /// A node's child names and Stat.
     Children(Vec<String>, Stat),
-    /// ACL and Stat of a node.
+    /// A node's ACL and Stat.
     Acl(Vec<Acl>, Stat),
-    /// For each request in a multi, the contents of its reply or an error code.
+    /// The result or error code for each request in a multi.
     Multi(Vec<Result<Self, i32>>),
 }
 
 /// A change reported by a watch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// Type of the event: [`Event::DELETED`], [`Event::DATA`], [`Event::CHILDREN`], or 1 for the creation of a node.
+    /// Event type: [`Event::DELETED`], [`Event::DATA`], [`Event::CHILDREN`], or 1 for node creation.
     pub kind: i32,
     /// Path of the node.
     pub path: String,
 }
 
 impl Event {
-    /// A node was deleted. This event triggers the watches on the node's data and on its children.
+    /// A node was deleted. This event triggers both data watches and child watches on the node.
     pub const DELETED: i32 = 2;
-    /// The data of a node changed.
+    /// A node's data changed.
     pub const DATA: i32 = 3;
-    /// The list of a node's children changed.
+    /// A node's child list changed.
     pub const CHILDREN: i32 = 4;
 
     /// Decodes an event. Returns `None` if the message is a reply.
@@ -289,7 +288,7 @@ impl Op {
         Self::create_as(path, data, Mode::Persistent)
     }
 
-    /// Creates a node of this kind. Its ACL grants everyone all permissions.
+    /// Creates a node with the given mode. Its ACL grants everyone all permissions.
     pub fn create_as(path: impl Into<String>, data: impl Into<Vec<u8>>, mode: Mode) -> Self {
         Self::Create {
             path: path.into(),
@@ -316,7 +315,7 @@ impl Op {
         }
     }
 
-    /// Returns the operation code of the request.
+    /// Returns the request's opcode.
     fn number(&self) -> i32 {
         match self {
             Self::Create { mode, .. } => match mode {
@@ -409,8 +408,8 @@ impl Op {
                 version,
             } => {
                 for text in [joining, leaving, members] {
-                    // A missing string is encoded as null, in the same way as null data. An empty string would have a
-                    // different meaning.
+                    // A missing string is encoded as null, just like null data. An empty string would mean something
+                    // different.
                     out.buffer(text.as_deref().map(str::as_bytes));
                 }
                 out.long(*version);
@@ -425,10 +424,10 @@ impl Op {
         }
     }
 
-    /// Decodes the contents of a reply to this request.
+    /// Decodes the body of a reply to this request.
     ///
     /// # Errors
-    /// If the contents are not a valid reply to this request.
+    /// If the body is not a valid reply to this request.
     pub fn answer(&self, reply: &Reply) -> io::Result<Answer> {
         if reply.err != code::OK {
             return Ok(Answer::Nothing);
@@ -461,7 +460,7 @@ impl Op {
             | Self::Auth { .. }
             | Self::Ping
             | Self::Close => Answer::Nothing,
-            // The format of the contents is unknown.
+            // The format of the reply body is unknown.
             Self::Odd { .. } => return Ok(Answer::Nothing),
         };
         if !reader.rest().is_empty() {
@@ -502,7 +501,7 @@ fn multi_results(reader: &mut Reader<'_>) -> io::Result<Vec<Result<Answer, i32>>
     }
 }
 
-/// Decodes the result of one write in a multi. `number` is the operation code from the header of the result.
+/// Decodes the result of one write in a multi. `number` is the opcode from the result's header.
 fn result(number: i32, reader: &mut Reader<'_>) -> io::Result<Answer> {
     Ok(match number {
         CREATE => Answer::Created {

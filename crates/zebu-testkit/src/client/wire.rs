@@ -1,4 +1,4 @@
-//! Encoding of integers, buffers and strings: big endian, without padding or type tags.
+//! Wire encoding for integers, buffers and strings: big-endian, with no padding or type tags.
 
 use std::io;
 
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
         String::from_utf8(bytes.to_vec()).map_err(|_| bad("a string that is not UTF-8"))
     }
 
-    /// Reads the number of elements of a vector.
+    /// Reads a vector's element count.
     pub(super) fn count(&mut self) -> io::Result<usize> {
         Ok(usize::try_from(self.int()?).unwrap_or(0))
     }

@@ -1,4 +1,4 @@
-//! A small in-memory disk, for tests with a full disk.
+//! A small in-memory disk for disk-full tests.
 //!
 //! Use this module only in a program started by [`super::isolation`], so that the mount disappears with its namespace.
 
@@ -11,10 +11,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::isolation;
 
-/// The file that fills the disk.
+/// Name of the filler file that uses up the disk's free space.
 const BALLAST: &str = "ballast";
 
-/// A disk that is mounted on a folder. Dropping this value unmounts it and deletes its files.
+/// A disk mounted on a folder. Dropping this value unmounts it and deletes its files.
 #[derive(Debug)]
 pub struct Disk {
     folder: PathBuf,

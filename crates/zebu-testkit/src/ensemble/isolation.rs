@@ -27,7 +27,7 @@ pub fn is_inside() -> bool {
 /// replaced the file.
 static PROGRAM: OnceLock<File> = OnceLock::new();
 
-/// Returns the command that runs this program again, with these arguments and in new namespaces.
+/// Returns a command that re-runs this program in new namespaces with the given arguments.
 ///
 /// # Errors
 /// If the program's executable file cannot be opened.
@@ -50,8 +50,8 @@ where
     Ok(command)
 }
 
-/// Returns the command that runs another program in new namespaces, where the loopback interface is the only network
-/// interface. The caller appends the program and its arguments.
+/// Returns a command that runs another program in new namespaces, with loopback as the only network interface. The
+/// caller appends the program and its arguments.
 pub fn with_loopback() -> Command {
     let mut command = unshare();
     command.args(["sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]);

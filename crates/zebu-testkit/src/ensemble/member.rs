@@ -21,14 +21,14 @@ use crate::zebu;
 /// the others.
 const WORD_WITHIN: Duration = Duration::from_millis(700);
 
-/// The addresses on which a member listens, and its network namespace.
+/// A member's listening addresses and network namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
     /// IP address for all three ports.
     pub address: Ipv4Addr,
     /// Port for clients.
     pub client_port: u16,
-    /// Port for learners. Used only while this member leads.
+    /// Port that learners connect to. Used only while this member is the leader.
     pub quorum_port: u16,
     /// Port for leader elections.
     pub election_port: u16,
@@ -67,7 +67,7 @@ impl Place {
         Ok((0..count).map(place).collect())
     }
 
-    /// Returns the address of the client port.
+    /// Returns the address that clients connect to.
     pub fn client(&self) -> SocketAddr {
         SocketAddr::new(IpAddr::V4(self.address), self.client_port)
     }
@@ -90,9 +90,9 @@ impl Place {
 pub enum Role {
     /// Leads the ensemble.
     Leader,
-    /// Follows the leader and has a vote.
+    /// Follows the leader as a voter.
     Follower,
-    /// Follows the leader without a vote.
+    /// Follows the leader but does not vote.
     Observer,
     /// Runs standalone, without an ensemble.
     Standalone,
@@ -100,7 +100,7 @@ pub enum Role {
     ReadOnly,
     /// The member responds to four-letter commands, but does not serve clients.
     Idle,
-    /// Does not respond.
+    /// The member does not respond.
     Silent,
 }
 
@@ -124,7 +124,7 @@ impl Role {
     }
 }
 
-/// Returns the server id of the member with this index.
+/// Returns the server id of the member at `index`.
 pub(super) fn sid(index: usize) -> u8 {
     u8::try_from(index + 1).expect("ensembles of tests are small")
 }
@@ -143,7 +143,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Writes the files of a member to `folder`: `zoo.cfg` and `data/myid`.
+    /// Writes a member's `zoo.cfg` and `data/myid` files to `folder`.
     pub(super) fn prepare(
         workspace: &Workspace,
         folder: &Path,
@@ -187,12 +187,12 @@ impl Member {
         self.program
     }
 
-    /// Switches the member to another server implementation at its next start. Its data is kept.
+    /// Switches the member to another server implementation the next time it starts. Its data is kept.
     pub fn change_program(&mut self, program: Product) {
         self.program = program;
     }
 
-    /// Returns the address of the client port.
+    /// Returns the address that clients connect to.
     pub fn client(&self) -> SocketAddr {
         self.place.client()
     }
@@ -274,7 +274,7 @@ impl Member {
         self.is_paused
     }
 
-    /// Returns the id of the member's process, if one was started.
+    /// Returns the member's process id, if a process was started.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::pid)
     }
@@ -290,7 +290,7 @@ impl Member {
     /// Kills the member's process (SIGKILL), if there is one.
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the process cannot be killed.
     pub fn kill(&mut self) -> Result<()> {
         self.is_paused = false;
         self.process.take().map_or(Ok(()), |mut process| process.kill())
@@ -311,7 +311,7 @@ impl Member {
     /// Sends SIGTERM to the member's process without waiting for it to exit.
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the signal cannot be sent.
     pub fn ask_to_stop(&mut self) -> Result<()> {
         self.process
             .as_mut()
@@ -321,7 +321,7 @@ impl Member {
     /// Pauses the member's process (SIGSTOP).
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the signal cannot be sent.
     pub fn pause(&mut self) -> Result<()> {
         if let Some(process) = &mut self.process {
             process.signal(Signal::STOP)?;
@@ -333,7 +333,7 @@ impl Member {
     /// Resumes a paused process (SIGCONT).
     ///
     /// # Errors
-    /// If the operating system refuses.
+    /// If the signal cannot be sent.
     pub fn resume(&mut self) -> Result<()> {
         if let Some(process) = self.process.as_mut().filter(|_| self.is_paused) {
             process.signal(Signal::CONT)?;

@@ -29,20 +29,20 @@ pub use member::{Member, Place, Role};
 /// Interval for polling the members' roles. The processes do not report role changes themselves.
 const POLL: Duration = Duration::from_millis(20);
 
-/// The configuration of all members of an ensemble.
+/// Configuration for all members of an ensemble.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Length of a tick in milliseconds.
+    /// Tick length in milliseconds.
     pub tick_ms: u32,
     /// Time limit for synchronizing a learner, in ticks.
     pub init_limit_ticks: u32,
-    /// Time after which a silent peer is considered dead, in ticks.
+    /// Number of ticks after which a silent peer is considered dead.
     pub sync_limit_ticks: u32,
-    /// Additional lines of `zoo.cfg`.
+    /// Extra `zoo.cfg` lines.
     pub lines: Vec<String>,
-    /// Additional lines in the `zoo.cfg` of individual members, by member index.
+    /// Extra `zoo.cfg` lines for individual members, keyed by member index.
     pub lines_of: BTreeMap<usize, Vec<String>>,
-    /// Indexes of the members that are observers.
+    /// Indexes of the observers.
     pub observers: BTreeSet<usize>,
     /// Number of initial members, for tests that reconfigure the ensemble. If set, each member maintains its own server
     /// list, and a later member's list starts out as the initial members plus itself. If `None`, all members use the
@@ -53,7 +53,7 @@ pub struct Setup {
 }
 
 impl Default for Setup {
-    /// Uses the values from ZooKeeper's sample configuration: a tick of 2 seconds, an `initLimit` of 10 ticks and a
+    /// Uses the values from ZooKeeper's sample configuration: a 2-second tick, an `initLimit` of 10 ticks and a
     /// `syncLimit` of 5. The heap size is suitable for a small machine.
     fn default() -> Self {
         Self {
@@ -72,14 +72,14 @@ impl Default for Setup {
     }
 }
 
-/// The servers of an ensemble. Dropping this value kills those that are running.
+/// The servers in an ensemble. Dropping this value kills any that are still running.
 #[derive(Debug)]
 pub struct Ensemble {
     members: Vec<Member>,
 }
 
 impl Ensemble {
-    /// Writes the files of an ensemble to `folder`, without starting a server. Each member has a subfolder named after
+    /// Writes an ensemble's files to `folder`, without starting any servers. Each member gets a subfolder named after
     /// its id.
     ///
     /// Member `i` (counting from 0) has id `i + 1`, runs `programs[i]` and listens on the addresses in `places[i]`. Any
@@ -108,7 +108,7 @@ impl Ensemble {
         Ok(Self { members })
     }
 
-    /// Returns all members. The index of a member is its position in this slice.
+    /// Returns all members. A member's index is its position in this slice.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
@@ -127,7 +127,7 @@ impl Ensemble {
         ))
     }
 
-    /// Returns the server id and client address of each member.
+    /// Returns each member's server id and client address.
     pub fn servers(&self) -> Vec<(u8, SocketAddr)> {
         self.members
             .iter()
@@ -135,12 +135,12 @@ impl Ensemble {
             .collect()
     }
 
-    /// Returns the client address of each member.
+    /// Returns each member's client address.
     pub fn clients(&self) -> Vec<SocketAddr> {
         self.members.iter().map(Member::client).collect()
     }
 
-    /// Returns the member with this index. In a new ensemble, the index is the server id minus 1.
+    /// Returns the member at `index`. In a new ensemble, the index is the server id minus 1.
     ///
     /// # Panics
     /// If there is no such member.
@@ -159,7 +159,7 @@ impl Ensemble {
         self.position(sid).map(|index| self.members.remove(index))
     }
 
-    /// Adds a member at the end of the list.
+    /// Appends a member to the ensemble's member list.
     pub fn put(&mut self, member: Member) {
         self.members.push(member);
     }
@@ -192,7 +192,7 @@ impl Ensemble {
         Ok(())
     }
 
-    /// Queries the role of each member.
+    /// Queries each member's role.
     pub fn roles(&self) -> Vec<Role> {
         thread::scope(|scope| {
             let asked: Vec<_> = self

@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use super::isolation;
 use super::member::Place;
 
-/// A rule that drops the packets from one host to another.
+/// A rule that drops packets from one host to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cut {
     /// The sender.
@@ -30,7 +30,7 @@ pub struct Cut {
     pub to: End,
 }
 
-/// Sender or receiver of packets.
+/// One end of a cut: the packets' sender or receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
     /// The host with this index.
@@ -40,7 +40,7 @@ pub enum End {
 }
 
 impl Cut {
-    /// Returns the cut that drops the packets from host `from` to host `to`.
+    /// Returns a cut that drops packets from host `from` to host `to`.
     pub fn hosts(from: usize, to: usize) -> Self {
         Self {
             from: End::Host(from),
@@ -133,16 +133,15 @@ impl Network {
         );
         for (file, value) in [
             ("ip_forward", "1"),
-            // Switch off reverse path filtering. Otherwise, a cut in one direction would affect the other direction
-            // too.
+            // Disable reverse path filtering. Otherwise, a cut in one direction would affect the other direction too.
             ("conf/all/rp_filter", "0"),
             ("conf/default/rp_filter", "0"),
         ] {
             let file = format!("/proc/sys/net/ipv4/{file}");
             fs::write(&file, value).with_context(|| format!("cannot write {file}"))?;
         }
-        // Evaluate the rule for local addresses after the rules for cuts. By default, it comes first, so cuts would not
-        // affect packets to the clients, which run in this namespace.
+        // Move the local-address rule after the cut rules. By default it comes first, so cuts would not affect packets
+        // sent to the clients, which run in this namespace.
         batch(
             None,
             "link set lo up\nrule add pref 200 lookup local\nrule del pref 0 lookup local\n",
@@ -229,8 +228,8 @@ fn router_address(index: usize) -> Result<Ipv4Addr> {
     Ok(Ipv4Addr::new(10, 77, u8::try_from(index)?, 1))
 }
 
-/// Runs `ip` commands, one per line, in the network namespace of a process. If `namespace_pid` is `None`, runs them in
-/// this program's namespace.
+/// Runs `ip` commands, one per line, in the network namespace of process `namespace_pid`, or in this program's
+/// namespace if it is `None`.
 fn batch(namespace_pid: Option<u32>, lines: &str) -> Result<()> {
     let mut command = match namespace_pid {
         None => Command::new("ip"),

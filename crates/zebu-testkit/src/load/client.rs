@@ -13,7 +13,7 @@ use crate::random::Random;
 
 /// Delay after a failed connection attempt.
 const BEFORE_NEXT: Duration = Duration::from_millis(30);
-/// The xid of the reply to setWatches.
+/// The xid used in setWatches replies.
 const SET_WATCHES_XID: i32 = -8;
 /// Maximum number of watches per client. More watches would slow down each reconnect without testing anything new.
 const WATCHES_MAX: usize = 20;
@@ -21,7 +21,7 @@ const WATCHES_MAX: usize = 20;
 /// The node that contains the server list.
 pub const CONFIG: &str = "/zookeeper/config";
 
-/// Settings for the behaviour of a client.
+/// Settings that control a client's behaviour.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
     /// Requested session timeout in milliseconds.
@@ -34,12 +34,12 @@ pub struct Habits {
     pub patience: Duration,
     /// Whether getting no reply within `patience` counts as a violation.
     pub must_answer: bool,
-    /// Maximum pause between two steps.
+    /// Maximum pause between the client's steps.
     pub think: Duration,
     /// Maximum number of requests in flight. If it is 1, the client usually waits for each reply before it sends the
     /// next request.
     pub in_flight: u64,
-    /// Maximum number of bytes appended to a value.
+    /// Maximum number of padding bytes appended to a value.
     pub filling: u64,
     /// Whether the client sometimes closes its connection and moves to another server.
     pub moves: bool,
@@ -67,7 +67,7 @@ impl Habits {
         follows: false,
     };
 
-    /// Settings for sessions that survive every election, and stay connected to one server as long as possible.
+    /// Settings for sessions that survive every election and stay connected to one server for as long as possible.
     pub const STEADY: Self = Self {
         session_ms: 60_000,
         lives_ms: 30_000,
@@ -82,10 +82,10 @@ impl Habits {
     };
 }
 
-/// State shared by all clients of a run.
+/// State shared by all clients in a test run.
 #[derive(Debug)]
 pub struct Shared {
-    /// Start of the run. Timestamps in records are relative to this instant.
+    /// When the test run started. Timestamps in records are relative to this instant.
     pub start: Instant,
     /// Number of answered requests.
     pub answered: AtomicU64,
@@ -97,7 +97,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// Creates the shared state for a run that starts now.
+    /// Creates the shared state for a test run that starts now.
     pub fn begin() -> Self {
         Self {
             start: Instant::now(),
@@ -107,7 +107,7 @@ impl Shared {
         }
     }
 
-    /// Returns the time since the start of the run in nanoseconds.
+    /// Returns the time since the test run started, in nanoseconds.
     pub fn now_ns(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
@@ -191,18 +191,18 @@ impl Client {
         }
     }
 
-    /// Returns the settings of the client.
+    /// Returns the client's settings.
     pub fn habits(&self) -> &Habits {
         &self.habits
     }
 
-    /// Returns a node name that is unique within the run.
+    /// Returns a node name that is unique within the test run.
     pub fn name(&mut self) -> String {
         self.values += 1;
         format!("{}-{}", self.id, self.values)
     }
 
-    /// Returns data that is unique in the run.
+    /// Returns node data that is unique within the test run.
     pub fn value(&mut self) -> String {
         let name = self.name();
         match self.habits.filling {
@@ -211,7 +211,7 @@ impl Client {
         }
     }
 
-    /// Returns whether this client created the node with this name.
+    /// Returns whether this client created the node named `name`.
     pub fn made(&self, name: &str) -> bool {
         name.split('-').next() == Some(&self.id.to_string())
     }
@@ -226,7 +226,7 @@ impl Client {
         self.shared.is_over()
     }
 
-    /// Replaces the server list. Closes the connection if its server is not in the new list.
+    /// Replaces the server list. Disconnects if the current server is not in the new list.
     pub fn set_servers(&mut self, servers: Vec<(u8, SocketAddr)>) {
         let present = self.connection.as_ref().map(|connection| connection.server);
         if !servers.iter().any(|(server, _)| Some(*server) == present) {
@@ -257,8 +257,8 @@ impl Client {
         }
     }
 
-    /// Connects to a random server, if there is no connection, and resumes the session if it still exists. Retries
-    /// until it succeeds. Returns `false` if the run ends first.
+    /// Connects to a random server unless already connected, and resumes the session if it still exists. Retries until
+    /// it succeeds. Returns `false` if the test run ends first.
     pub fn connect(&mut self) -> bool {
         while self.connection.is_none() {
             if self.is_over() {
@@ -274,7 +274,7 @@ impl Client {
     /// Like [`Client::connect`], but tries only once.
     ///
     /// # Errors
-    /// The same as for [`Client::connect_to`].
+    /// Same as [`Client::connect_to`].
     pub fn connect_once(&mut self) -> Result<(), String> {
         if self.connection.is_some() {
             return Ok(());
@@ -283,7 +283,7 @@ impl Client {
         self.connect_to(server, address)
     }
 
-    /// Tries once to connect to this server.
+    /// Makes a single attempt to connect to the given server.
     ///
     /// # Errors
     /// If the server does not reply or closes the connection. The error is a human-readable message.
@@ -364,8 +364,8 @@ impl Client {
         self.forget();
     }
 
-    /// Pipelines the requests and returns their outcomes in order. Returns an empty list if the run ends before they
-    /// are sent.
+    /// Pipelines the requests and returns their outcomes in order. Returns an empty list if the test run ends before
+    /// they are sent.
     pub fn call(&mut self, requests: &[Request]) -> Vec<Outcome> {
         if !self.connect() {
             return Vec::new();
@@ -387,7 +387,7 @@ impl Client {
             let xid = connection.session.queue(&op);
             sendings.push((request, op, xid, watch));
         }
-        // Ignore a write error, because some requests may have been sent and answered.
+        // Ignore write errors, because some requests may still have been sent and answered.
         let _ = connection.session.flush();
         let mut broken = false;
         let mut outcomes = Vec::new();
@@ -416,7 +416,7 @@ impl Client {
             }
             held.is_closing |= *request == Request::Close;
             outcomes.push(outcome.clone());
-            // Do not record the close of a session that only one server knows about, because it creates no transaction.
+            // Closing a session that only one server knows about creates no transaction, so do not record it.
             if *request == Request::Close && !held.is_global {
                 continue;
             }
@@ -536,7 +536,7 @@ impl Client {
         std::mem::take(&mut self.records)
     }
 
-    /// Returns the lost sessions and protocol violations since the last call.
+    /// Returns the lost sessions and protocol violations observed since the last call.
     pub fn take_tally(&mut self) -> Tally {
         std::mem::take(&mut self.tally)
     }

@@ -1,7 +1,7 @@
 //! Clients that send requests to the servers under test, and record every request with its outcome.
 //!
 //! A test suite starts a [`Load`] and injects faults during [`Load::during`]. At the end, [`Load::finish`] closes the
-//! sessions and reads the complete tree of each server. [`crate::check`] then checks the records.
+//! sessions and reads each server's entire tree. [`crate::check`] then checks the records.
 
 pub mod client;
 pub mod worker;
@@ -68,7 +68,7 @@ pub struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Waits until the servers have answered this many more requests.
+    /// Waits until the servers have answered another `requests` requests.
     ///
     /// # Errors
     /// If the wait lasts longer than any election should take, or if a client fails.
@@ -78,20 +78,20 @@ impl Progress<'_> {
             .with_context(|| format!("{requests} requests were not answered"))
     }
 
-    /// Waits until all clients that track the server list have read this version or a later one.
+    /// Waits until every client that tracks the server list has read `version` or a later version.
     ///
     /// # Errors
-    /// The same as for [`Progress::more`].
+    /// Same as [`Progress::more`].
     pub fn informed(&self, version: i64) -> Result<()> {
         let lists = || self.shared.lists.lock().unwrap_or_else(PoisonError::into_inner);
         self.wait(|| lists().values().all(|known| *known >= version))
             .with_context(|| format!("the list {version:#x} was not read: {:x?}", lists()))
     }
 
-    /// Waits until a condition holds. The clients continue to send requests.
+    /// Waits until a condition holds, while the clients keep sending requests.
     ///
     /// # Errors
-    /// The same as for [`Progress::more`].
+    /// Same as [`Progress::more`].
     pub fn wait(&self, holds: impl Fn() -> bool) -> Result<()> {
         let deadline = Instant::now() + GETS_ON_WITHIN;
         while !holds() {
@@ -102,7 +102,7 @@ impl Progress<'_> {
         Ok(())
     }
 
-    /// Returns the time since the start of the run in nanoseconds, as used in the records.
+    /// Returns the time since the test run started, in nanoseconds, as used in the records.
     pub fn now_ns(&self) -> u64 {
         self.shared.now_ns()
     }
@@ -134,7 +134,7 @@ impl Load {
         Ok(load)
     }
 
-    /// Connects every client to this server. Tries only once.
+    /// Makes a single attempt to connect each client to the given server.
     ///
     /// # Errors
     /// If the server does not accept a client.
@@ -146,7 +146,7 @@ impl Load {
         Ok(())
     }
 
-    /// Calls `happen` while all clients send requests, and then stops the clients.
+    /// Calls `happen` while all clients are sending requests, and then stops the clients.
     ///
     /// # Errors
     /// If `happen` fails or a client panics.
@@ -180,7 +180,7 @@ impl Load {
         report
     }
 
-    /// Returns the records of all clients. Each client's records are in send order.
+    /// Returns all clients' records. Each client's records are in send order.
     pub fn records(&self) -> &[Record] {
         &self.records
     }
@@ -263,7 +263,7 @@ impl Load {
         violations
     }
 
-    /// Reads the complete tree of one server. The reads are added to the records.
+    /// Reads one server's entire tree. The reads are added to the records.
     ///
     /// # Errors
     /// If the server does not reply.
@@ -343,8 +343,8 @@ fn set_quota(servers: &[(u8, SocketAddr)]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a server has deleted the nodes of closed sessions, nodes with an expired TTL, and empty containers.
-/// Returns the paths of nodes that still exist at the deadline.
+/// Waits until a server has deleted closed sessions' ephemeral nodes, expired TTL nodes, and empty containers. Returns
+/// the paths of nodes that still exist at the deadline.
 fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Result<Vec<String>> {
     loop {
         let mut left = Vec::new();
@@ -395,7 +395,7 @@ fn names(outcome: &Outcome) -> &[String] {
     }
 }
 
-/// Reads the data, children and ACL of all nodes.
+/// Reads every node's data, children and ACL.
 fn read_all(reader: &mut Client) -> Result<()> {
     ask(reader, &[Request::Sync])?;
     let mut level: Vec<String> = FOLDERS.map(str::to_owned).into();

@@ -1,4 +1,4 @@
-//! The behaviour of a test client: a random mix of requests that exercises every guarantee.
+//! Test client behaviour: a random mix of requests that exercises every guarantee.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -21,12 +21,12 @@ pub const EPHEMERALS: &str = "/e";
 pub const LOCK: &str = "/lock";
 /// A node that only the lock holder may write.
 pub const LOCKED: &str = "/locked";
-/// Parent of nodes of all kinds. These nodes can have children.
+/// Parent of a mix of all node kinds, which may have children of their own.
 pub const OWN: &str = "/o";
 
-/// Users that appear in ACLs. At the start of a run, each user's ACL is set permanently on one of the [`REGISTERS`], so
-/// servers never add to their ACL table during the run. Otherwise, Java ZooKeeper could write a snapshot that it cannot
-/// load: it writes the ACL table before the nodes, and a node may get a new ACL in between.
+/// Users that appear in ACLs. At the start of a test run, each user's ACL is set permanently on one of the
+/// [`REGISTERS`], so servers never add to their ACL table during the run. Otherwise, Java ZooKeeper could write a
+/// snapshot that it cannot load: it writes the ACL table before the nodes, and a node may get a new ACL in between.
 pub(crate) const USERS: [&str; 4] = ["ann:x", "bob:x", "eve:x", "tom:x"];
 
 /// Maximum number of ephemeral nodes per client.
@@ -35,7 +35,7 @@ const EPHEMERALS_MAX: usize = 3;
 const OWN_MAX: usize = 30;
 /// How many times a client polls the lock queue before giving up on the lock.
 const LOCK_LOOKS: u32 = 12;
-/// Two TTLs in milliseconds: one expires during the run, and the other outlives every run.
+/// Two TTLs in milliseconds: one expires during the test run, and the other outlasts any run.
 const BRIEF_MS: i64 = 500;
 const LONG_MS: i64 = 3_600_000;
 
@@ -56,7 +56,7 @@ const KINDS: [(Mode, &str); 9] = [
     (Mode::EphemeralSequential, ".ephemeral-"),
 ];
 
-/// A client that sends random requests until the run ends.
+/// A client that sends random requests until the test run ends.
 #[derive(Debug)]
 pub struct Worker {
     /// The client.
@@ -66,7 +66,7 @@ pub struct Worker {
     /// Id of the session that `ephemerals` and `litters` refer to.
     session: Option<i64>,
     ephemerals: Vec<String>,
-    /// Whether the session may still have a node in the lock's queue.
+    /// Whether the session may still have a node in the lock queue.
     litters: bool,
     /// Nodes that this client created below [`OWN`]. Parents come before their children.
     own: Vec<String>,
@@ -85,7 +85,7 @@ impl Worker {
         }
     }
 
-    /// Sends requests until the run ends.
+    /// Sends requests until the test run ends.
     pub fn run(&mut self) {
         while !self.client.is_over() && self.client.connect() {
             if self.client.session() != self.session {
@@ -300,8 +300,7 @@ impl Worker {
         }
     }
 
-    /// Returns a multi. With a probability of 1 in 3, the multi must fail and leave no trace. Otherwise, it usually
-    /// succeeds.
+    /// Returns a multi. One time in three, the multi must fail and leave no trace. Otherwise, it usually succeeds.
     fn own_multi(&mut self, path: String) -> Request {
         let mut child = self.create(&path, Mode::Persistent, "");
         let fails = self.client.random.once_in(3);
@@ -318,7 +317,7 @@ impl Worker {
         Request::Multi(vec![check, child, set])
     }
 
-    /// Lists the ephemeral nodes of all clients, and reads one of them.
+    /// Lists all clients' ephemeral nodes and reads one of them.
     fn look_at_ephemerals(&mut self) {
         let names = self.list(EPHEMERALS).unwrap_or_default();
         if !names.is_empty() {
@@ -340,7 +339,7 @@ impl Worker {
         self.send(&requests);
     }
 
-    /// Joins the queue for the lock, uses the lock if the client's turn comes soon enough, and leaves the queue.
+    /// Joins the lock queue, uses the lock if the client's turn comes soon enough, and leaves the queue.
     fn lock(&mut self) {
         self.litters = true;
         let create = self.create(LOCK, Mode::EphemeralSequential, "-");
@@ -407,8 +406,8 @@ impl Worker {
         }
     }
 
-    /// Sends requests and returns their outcomes, or an empty list if the run has ended. Remembers the data versions
-    /// from the replies.
+    /// Sends requests and returns their outcomes, or an empty list if the test run has ended. Remembers the data
+    /// versions from the replies.
     fn send(&mut self, requests: &[Request]) -> Vec<Outcome> {
         let outcomes = self.client.call(requests);
         for (request, outcome) in requests.iter().zip(&outcomes) {

@@ -188,7 +188,7 @@ impl State {
             });
             false
         });
-        // The deletion of a node causes only one event, even if both its data and its children are watched.
+        // Deleting a node fires only one event, even if both its data and its children are watched.
         events.dedup();
         events
     }
@@ -203,7 +203,7 @@ struct Client {
     values: u32,
     plan: VecDeque<Request>,
     records: Vec<Record>,
-    /// The request in flight, and the time when it was sent.
+    /// The request in flight and its send time.
     sent: Option<(u64, Request)>,
     lock: Option<String>,
     versions: BTreeMap<String, i32>,
@@ -359,7 +359,7 @@ impl Client {
         }
     }
 
-    /// Returns a random write to a node below `/o` or to one of its children. The server may refuse the write.
+    /// Returns a random write to a node under `/o`, or to one of that node's children. The server may refuse the write.
     fn own(value: &str, random: &mut Random) -> Request {
         let folder = format!("/o/{}", random.below(4));
         let child = format!("{folder}/{value}");
