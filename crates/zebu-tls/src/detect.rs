@@ -1,6 +1,6 @@
 //! Detects TLS from the first bytes of a connection, for ports that accept both TLS and plain text.
 
-/// Length of the header of a TLS record.
+/// TLS record header length.
 const HEADER_BYTES: usize = 5;
 
 /// Returns whether a connection that begins with `bytes` uses TLS, or `None` if more bytes are needed.

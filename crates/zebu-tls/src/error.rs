@@ -1,4 +1,4 @@
-//! Errors of this crate, worded for operators.
+//! This crate's error types, with messages written for operators.
 
 use std::io;
 use std::path::PathBuf;
@@ -19,12 +19,12 @@ pub enum TlsError {
     /// A key store or trust store cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// A trust store contains a certificate that cannot be used.
+    /// A trust store contains an unusable certificate, or a revocation list file is unreadable or invalid.
     #[error("{}: {why}", path.display())]
     Invalid {
-        /// Path of the file.
+        /// Path to the trust store or revocation list file.
         path: PathBuf,
-        /// What is wrong, and what to do.
+        /// What is wrong and how to fix it.
         why: String,
     },
     /// The settings cannot be used, for example because they leave no supported protocol version or cipher suite.
@@ -36,7 +36,7 @@ pub enum TlsError {
     /// The peer's certificate cannot be read.
     #[error(transparent)]
     Certificate(#[from] InvalidCertificate),
-    /// The peer's certificate was issued for another name.
+    /// The peer's certificate was issued for a different name.
     #[error("the certificate is for another name than {expected}")]
     OtherName {
         /// The expected names, joined by `or`. A certificate for any one of them would be accepted.

@@ -34,8 +34,8 @@ pub fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     })
 }
 
-/// Returns the host names and IP addresses among the certificate's alternative names. Returns `None` if the extension
-/// that contains these names cannot be read.
+/// Returns the host names and IP addresses among the certificate's subject alternative names, or `None` if that
+/// extension cannot be parsed.
 fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> Option<Vec<&'a GeneralName<'a>>> {
     let is_host = |name: &&GeneralName<'_>| matches!(name, GeneralName::DNSName(_) | GeneralName::IPAddress(_));
     let extension = certificate.subject_alternative_name().ok()?;
@@ -43,8 +43,8 @@ fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> Option<Vec<&'a
     Some(names.unwrap_or_default())
 }
 
-/// Returns whether a name in a certificate matches a host. The name may contain one `*`, which matches any text without
-/// dots.
+/// Returns whether a certificate name matches a host. The name may contain one `*` wildcard, which matches any text
+/// without dots.
 fn fits(name: &str, host: &str) -> bool {
     let (name, host) = (name.to_lowercase(), host.to_lowercase());
     match name.split_once('*') {

@@ -131,7 +131,7 @@ fn position(name: &GeneralName<'_>, tree: &GeneralName<'_>) -> Position {
     }
 }
 
-/// Returns whether a distinguished name begins with all parts of `tree`.
+/// Returns whether a distinguished name has `tree` as a prefix.
 fn is_below(name: &X509Name<'_>, tree: &X509Name<'_>) -> Option<bool> {
     let mut parts = name.iter();
     for expected in tree.iter() {

@@ -1,4 +1,4 @@
-//! Formats the subject of a certificate as text.
+//! Formats a certificate's subject as text.
 //!
 //! The formatted subject is the client's id in the `x509` scheme. It is stored in ACLs, so it must exactly match the
 //! output of Java's `X500Principal.getName()` (`X509AuthenticationProvider.getClientId`). Other programs format the
@@ -23,7 +23,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// A certificate that cannot be read.
+/// Error for a certificate that cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate is damaged, or not an X.509 certificate")]
 pub struct InvalidCertificate;
@@ -32,7 +32,7 @@ pub struct InvalidCertificate;
 /// `CN=client,OU=A+UID=7,O=Acme\, Inc.,C=DE`.
 ///
 /// # Errors
-/// If the certificate cannot be read.
+/// If the certificate cannot be parsed.
 pub fn subject_name(certificate: &CertificateDer<'_>) -> Result<String, InvalidCertificate> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| InvalidCertificate)?;
     name(certificate.subject())

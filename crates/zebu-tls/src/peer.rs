@@ -1,4 +1,4 @@
-//! The certificate of a connection's peer.
+//! The certificate presented by a peer.
 
 use rustls::pki_types::CertificateDer;
 
@@ -16,7 +16,7 @@ impl PeerCertificate {
     /// Returns the certificate's subject, which is the owner's id in `x509` ACLs.
     ///
     /// # Errors
-    /// The same as for [`subject_name`].
+    /// Same as [`subject_name`].
     pub fn subject(&self) -> Result<String, InvalidCertificate> {
         subject_name(&self.0)
     }

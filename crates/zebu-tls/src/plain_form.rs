@@ -24,7 +24,7 @@ use x509_parser::x509::X509Version;
 use crate::name_constraints;
 use crate::trust::Role;
 
-/// Maximum number of intermediate certificates to consider from a peer. Bounds the work that a peer can cause.
+/// Maximum number of intermediate certificates to consider from a peer. Limits how much work a peer can trigger.
 const INTERMEDIATES_MAX: usize = 8;
 
 /// Extensions that [`check`] evaluates. A certificate with any other critical extension is rejected. Policies have no
@@ -40,7 +40,7 @@ const KNOWN: [Oid<'static>; 8] = [
     OID_X509_EXT_INHIBIT_ANY_POLICY,
 ];
 
-/// Why an unusual certificate is not accepted.
+/// Why an unusual certificate was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
     /// The certificate cannot be read, is signed with SHA-1, or may not be used for this purpose.
@@ -106,8 +106,8 @@ pub(crate) fn check(
     Err(Flaw::UnknownIssuer)
 }
 
-/// A chain of certificates, from `certificate` at the top down to the peer's certificate. Each certificate was issued
-/// by the owner of the one above it.
+/// A certificate chain, from `certificate` at the top down to the peer's certificate. Each certificate was issued by
+/// the one above it.
 struct Chain<'a> {
     certificate: X509Certificate<'a>,
     below: Option<Rc<Self>>,
@@ -131,7 +131,7 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // Number of further certificates that may follow before policies are required.
+    // How many more certificates may follow before policies are required.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -169,9 +169,9 @@ fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }
 
-/// Returns whether a certificate may be used for TLS although the library rejects it. X.509 version 1 certificates may
-/// be used. Any other certificate must permit `role`. Unless `is_ordinary` is set, it must also be a CA certificate or
-/// allow any purpose.
+/// Returns whether a certificate is usable for TLS even though the TLS library rejects it. X.509 version 1 certificates
+/// are usable. Any other certificate must permit `role` and, unless `is_ordinary` is set, must also be a CA certificate
+/// or allow any purpose.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;
@@ -209,13 +209,13 @@ fn may_issue_below(certificate: &X509Certificate<'_>) -> bool {
     certificate.is_ca() && may_sign_certificates(certificate) && has_known_extensions(certificate)
 }
 
-/// Returns whether all critical extensions of a certificate are known.
+/// Returns whether all of a certificate's critical extensions are recognized.
 fn has_known_extensions(certificate: &X509Certificate<'_>) -> bool {
     let mut extensions = certificate.extensions().iter();
     extensions.all(|extension| !extension.critical || KNOWN.contains(&extension.oid))
 }
 
-/// Returns whether the purposes of a certificate include `role`, and all critical extensions are known.
+/// Returns whether a certificate's extended key usage allows `role` and all its critical extensions are recognized.
 fn permits(certificate: &X509Certificate<'_>, role: Role) -> bool {
     has_known_extensions(certificate)
         && certificate.extended_key_usage().is_ok_and(|purposes| {
@@ -248,7 +248,7 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
-/// Returns whether the name constraints of an intermediate authority permit the names in the whole chain below it.
+/// Returns whether an intermediate CA's name constraints permit every name in the chain below it.
 fn permits_names(issuer: &X509Certificate<'_>, chain: &Chain<'_>) -> bool {
     let mut certificates = chain.certificates();
     certificates.all(|certificate| name_constraints::permit(issuer, certificate))
@@ -267,9 +267,9 @@ pub(crate) fn may_issue(certificate: &CertificateDer<'_>) -> bool {
 
 /// A public key.
 pub(crate) struct PublicKey {
-    /// The key with its algorithm.
+    /// The key together with its algorithm identifier.
     pub(crate) info: SubjectPublicKeyInfoDer<'static>,
-    /// The key alone.
+    /// The raw key bits.
     pub(crate) bits: Vec<u8>,
 }
 
@@ -286,7 +286,7 @@ pub(crate) fn key_of_unreadable(certificate: &CertificateDer<'_>) -> Option<Publ
     })
 }
 
-/// Returns the encoded subject of a certificate.
+/// Returns a certificate's encoded subject.
 pub(crate) fn subject(certificate: &CertificateDer<'_>) -> Option<DistinguishedName> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let (_, name) = Any::from_der(certificate.subject().as_raw()).ok()?;

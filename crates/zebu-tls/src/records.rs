@@ -8,7 +8,7 @@ use tokio_rustls::TlsStream;
 /// Maximum number of encrypted bytes waiting to be written to the socket: two TLS records.
 const WAITING_BYTES_MAX: usize = 32 << 10;
 
-/// An established TLS connection whose owner reads and writes the socket.
+/// An established TLS connection whose socket I/O is left to the caller.
 pub struct Records {
     connection: Connection,
     has_ended: bool,
@@ -75,7 +75,7 @@ impl Records {
         }
     }
 
-    /// Returns whether the peer has announced that it will send nothing more.
+    /// Returns whether the peer has signalled the end of its data.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         self.has_ended
@@ -96,10 +96,10 @@ impl Records {
         }
     }
 
-    /// Writes all encrypted bytes.
+    /// Writes all pending ciphertext to the socket.
     ///
     /// # Errors
-    /// Socket errors. [`ErrorKind::WouldBlock`] means that the socket accepts no more bytes at the moment.
+    /// Socket errors. [`ErrorKind::WouldBlock`] means the socket cannot accept more data right now.
     pub fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.connection.wants_write() {
             if self.connection.write_tls(socket)? == 0 {
@@ -115,7 +115,7 @@ impl Records {
         !self.connection.wants_write()
     }
 
-    /// Queues the TLS alert `close_notify`, which announces that nothing more will be sent.
+    /// Queues a `close_notify` alert, which tells the peer that no more data will be sent.
     pub fn end(&mut self) {
         self.connection.send_close_notify();
     }

@@ -7,9 +7,9 @@ use zebu_proto::Secret;
 /// TLS settings for one kind of port. [`TlsSettings::default`] returns Java ZooKeeper's defaults for `ssl.X`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// The local private key and its certificates (`keyStore.*`). Required for accepting connections.
+    /// The local private key and its certificate chain (`keyStore.*`). Required for accepting connections.
     pub key_store: Option<StoreFile>,
-    /// Certificates of the authorities trusted to issue peer certificates (`trustStore.*`).
+    /// Certificates of the CAs trusted to issue peer certificates (`trustStore.*`).
     pub trust_store: Option<StoreFile>,
     /// Protocol versions to offer (`protocol`, `enabledProtocols`).
     pub versions: Versions,
@@ -19,46 +19,46 @@ pub struct TlsSettings {
     pub client_auth: ClientAuth,
     /// How to treat a peer whose certificate does not match its host name.
     pub host_names: HostNames,
-    /// Whether to refuse revoked certificates, based on the revocation lists of their authorities (`crl`).
+    /// Whether to refuse certificates that appear on their CA's revocation list (`crl`).
     pub crl: bool,
     /// File containing the revocation lists of all authorities (`crl.location`, specific to zebu). If unset, lists are
     /// downloaded from the distribution points named in certificates.
     pub crl_file: Option<PathBuf>,
-    /// Whether to ask OCSP responders about revoked certificates (`ocsp`).
+    /// Whether to check for revoked certificates with OCSP responders (`ocsp`).
     pub ocsp: bool,
 }
 
-/// A file with keys or certificates.
+/// A file containing keys or certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFile {
-    /// Path of the file (`location`).
+    /// File path (`location`).
     pub path: PathBuf,
-    /// Format named in the settings (`type`). It affects only error messages, because the content determines the
-    /// format.
+    /// The configured format (`type`). Affects only error messages, because the actual format is detected from the
+    /// file's contents.
     pub format: Option<StoreFormat>,
-    /// Source of the file's password.
+    /// Where to get the store's password.
     pub password: Password,
 }
 
-/// Format of a key store.
+/// Key store format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreFormat {
     /// PEM blocks.
     Pem,
     /// PKCS #12, the format that Java's `keytool` writes.
     Pkcs12,
-    /// Java's own older format.
+    /// Java's older, proprietary format.
     Jks,
 }
 
-/// The password of a key store.
+/// A key store password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Password {
     /// The store has no password, or an empty one.
     None,
     /// The password itself (`password`).
     Given(Secret),
-    /// Path of a file that contains the password (`passwordPath`). The file is read again whenever the store is read.
+    /// Path to a file containing the password (`passwordPath`). The file is reread every time the store is loaded.
     File(PathBuf),
 }
 
@@ -95,7 +95,7 @@ pub struct HostNames {
 /// How to treat a certificate that does not match the peer's host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mismatch {
-    /// Nothing: names are not compared.
+    /// Do not compare names.
     Ignored,
     /// Accept the certificate, but log a warning. Mismatches are common, because Java ZooKeeper does not verify server
     /// host names by default.

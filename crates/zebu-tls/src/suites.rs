@@ -41,7 +41,7 @@ impl Offer {
     /// warning. Never adds suites that the settings do not name.
     ///
     /// # Errors
-    /// If no version or no suite is left.
+    /// If no protocol version or no cipher suite remains.
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, TlsError> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites.clone_from(&SUITES);

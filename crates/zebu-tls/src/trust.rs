@@ -1,4 +1,4 @@
-//! Decides which certificates of clients and other servers to accept.
+//! Decides which client and server certificates to accept.
 //!
 //! Java ZooKeeper accepts a certificate if it is in the trust store, or was issued by an authority in the trust store.
 
@@ -33,12 +33,12 @@ pub(crate) enum Role {
     Server,
 }
 
-/// The certificates of a trust store.
+/// The certificates loaded from a trust store.
 #[derive(Debug)]
 pub(crate) struct Trust {
     /// All certificates in the trust store. A peer that presents one of them is trusted.
     certificates: Vec<CertificateDer<'static>>,
-    /// Certificates whose owners may issue other certificates.
+    /// CA certificates, which may issue other certificates.
     authorities: Vec<CertificateDer<'static>>,
     /// The certificates in `authorities`, in the library's format.
     roots: RootCertStore,
@@ -50,8 +50,8 @@ pub(crate) struct Trust {
     algorithms_of_lists: Vec<&'static dyn SignatureVerificationAlgorithm>,
     /// Source of the revocation lists. `None` if revocation lists are not used.
     revocation: Option<Revocation>,
-    /// Set if OCSP responders are asked after the handshake. Revocation lists are then used only if no responder can
-    /// say whether a certificate was revoked.
+    /// Set if OCSP responders are queried after the handshake. Revocation lists are then only a fallback for when no
+    /// responder can say whether a certificate was revoked.
     responders: Option<Arc<Responders>>,
 }
 
@@ -111,7 +111,7 @@ impl Trust {
         let Err(cause) = self.check_chain(certificate, intermediates, role, now, lists) else {
             return Ok(());
         };
-        // The library cannot handle some certificates, for example those of X.509 version 1.
+        // The library cannot handle some certificates, such as X.509 version 1 certificates.
         use webpki::Error::{
             CaUsedAsEndEntity, NameConstraintViolation, RequiredEkuNotFoundContext, UnsupportedCertVersion,
             UnsupportedCriticalExtension,
@@ -194,7 +194,7 @@ impl Trust {
         Ok(chain.into_iter().zip(issuers).collect())
     }
 
-    /// Finds the issuers of a certificate up to a trusted authority, and checks their signatures, dates and purposes.
+    /// Builds the chain from a certificate up to a trusted CA, checking signatures, validity periods and purposes.
     fn path<'a>(
         &'a self,
         certificate: &'a EndEntityCert<'a>,
@@ -211,8 +211,8 @@ impl Trust {
         let Some(revocation) = revocation else {
             return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
         };
-        // The library uses one set of algorithms for both revocation lists and certificates. The set includes an
-        // algorithm allowed only for lists, so `check_algorithms` refuses certificates signed with that algorithm.
+        // The library uses the same algorithm set for revocation lists and certificates. One algorithm in the set is
+        // allowed only for revocation lists, so `check_algorithms` refuses certificates signed with it.
         let (algorithms, revocation) = (&self.algorithms_of_lists, Some(revocation));
         certificate.verify_for_usage(
             algorithms,
@@ -260,8 +260,8 @@ impl Trust {
             lists.retain(|list| !is_unsuitable(&check(&[*list], UnknownStatusPolicy::Allow)));
             checked = check(&lists, UnknownStatusPolicy::Deny);
         }
-        // The authority may now publish its list at a new address, which only newer certificates contain. Remember the
-        // addresses in this peer's certificates.
+        // The CA may have moved its revocation list to a new URL that appears only in newer certificates, so remember
+        // the URLs in this peer's certificates.
         if let Err(webpki::Error::UnknownRevocationStatus | webpki::Error::CrlExpired { .. }) = checked {
             let path = verify(None)?;
             if let Revocation::Points(points) = revocation {
@@ -334,7 +334,7 @@ pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
     /// Whether a client has to present a certificate.
     pub(crate) is_required: bool,
-    /// Names and addresses of the server. Its certificate must contain at least one of them. `None` if names are not
+    /// The server's names and addresses. Its certificate must contain at least one of them. `None` if names are not
     /// compared.
     pub(crate) names: Option<Vec<String>>,
 }
@@ -409,10 +409,10 @@ impl ServerCertVerifier for Verifier {
     signatures!();
 }
 
-/// The reason why a certificate is not accepted, worded for the log.
+/// Why a certificate was rejected, worded for the log.
 ///
-/// Messages contain no dates. Repeated refusals are recognized by comparing their messages, so the message must be the
-/// same each time.
+/// Messages contain no dates: repeated refusals are detected by comparing messages, so the text must be the same every
+/// time.
 #[derive(Debug)]
 enum Untrusted {
     Chain(webpki::Error),
@@ -422,7 +422,7 @@ enum Untrusted {
     KeyUsage,
     /// The settings require a revocation check, but this certificate cannot be checked.
     Unchecked,
-    /// An OCSP responder has answered that the certificate was revoked.
+    /// An OCSP responder reported the certificate as revoked.
     Revoked {
         responder: String,
     },
@@ -495,7 +495,7 @@ impl PeerCertificate {
     /// Checks whether the certificate was issued for one of `names`, the expected names of the peer.
     ///
     /// # Errors
-    /// If no name matches, and the settings refuse such certificates.
+    /// If no name matches and the settings say to refuse mismatches.
     pub fn check_names(&self, names: &[String], mismatch: Mismatch) -> Result<(), TlsError> {
         if mismatch == Mismatch::Ignored || names.iter().any(|name| host_names::is_for(self.der(), name)) {
             return Ok(());

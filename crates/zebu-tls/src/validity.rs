@@ -1,4 +1,4 @@
-//! Validity periods of certificates.
+//! Certificate validity periods.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,7 @@ use crate::names::InvalidCertificate;
 /// A certificate this close to expiry counts as [`Lifetime::EndsSoon`].
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The period in which a certificate is valid.
+/// A certificate's validity period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Validity {
     /// First second in which the certificate is valid.
@@ -19,7 +19,7 @@ pub struct Validity {
     pub not_after: SystemTime,
 }
 
-/// Status of a certificate at a certain time.
+/// A certificate's status at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
     /// The validity period has not begun. Peers refuse the certificate.
@@ -58,7 +58,7 @@ impl Validity {
         })
     }
 
-    /// Returns the status of the certificate at the time `now`.
+    /// Returns the certificate's status as of `now`.
     #[must_use]
     pub fn at(&self, now: SystemTime) -> Lifetime {
         if now < self.not_before {

@@ -1,4 +1,4 @@
-//! Tests the warnings about expiring certificates.
+//! Tests certificate expiry warnings.
 
 #![allow(clippy::unwrap_used)]
 
@@ -43,7 +43,7 @@ fn time_until_expiry_is_known() {
     let dir = tempfile::tempdir().unwrap();
     let now = SystemTime::now();
     let context = context(key_store(dir.path().join("key.pem"), now + 100 * DAY));
-    // A certificate has whole seconds.
+    // Certificate timestamps have one-second resolution.
     for (days, expected) in [(0, 100), (99, 1), (101, -1)] {
         let left = context.seconds_until_expiry(now + days * DAY).unwrap();
         let expected: i64 = expected * 24 * 3600;

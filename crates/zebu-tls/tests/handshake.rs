@@ -44,7 +44,7 @@ fn store(path: PathBuf) -> Option<StoreFile> {
     })
 }
 
-/// Settings for a server called `zoo1` and for a client. Each trusts the other's certificate.
+/// Settings for a client and a server named `zoo1`. Each trusts the other's certificate.
 struct Pair {
     dir: TempDir,
     issuer: Authority,
@@ -357,7 +357,7 @@ async fn certificate_is_accepted_within_the_policies_and_names_of_its_authority(
     };
     let policy = || critical(32, &[0x30, 7, 0x30, 5, 6, 3, 0x2a, 3, 4]);
     let inhibit_any_policy = critical(54, &[2, 1, 0]);
-    // `count` is the number of further certificates that may follow before policies are required.
+    // `count` is how many more certificates may follow before policies are required.
     let require_policy_after = |count: u8| critical(36, &[0x30, 3, 0x80, 1, count]);
     let unknown = || critical(99, &[5, 0]);
     let below = |organization: &str| {

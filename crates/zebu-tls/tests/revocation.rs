@@ -20,7 +20,7 @@ use zebu_tls::{Password, StoreFile, TlsContext, TlsError, TlsSettings, Use};
 
 const NO_LIST: &str = "there is no revocation list of the certificate's authority, or none yet (crl)";
 const REVOKED: &str = "the certificate was revoked by its authority";
-/// A year in which a list has not expired.
+/// An expiry year far enough in the future that a revocation list is still valid.
 const LATER: i32 = 2120;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -50,7 +50,8 @@ impl Authority {
         path.to_owned()
     }
 
-    /// Returns a list of revoked serial numbers in PEM format. It expires at the beginning of the year `expires`.
+    /// Returns a PEM revocation list containing the given serial numbers. It expires at the start of the year
+    /// `expires`.
     fn list(&self, revoked: &[u64], expires: i32) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
@@ -80,7 +81,7 @@ fn store(path: PathBuf) -> Option<StoreFile> {
     })
 }
 
-/// A server that trusts one authority, and clients with certificates from this authority.
+/// A server that trusts one CA, and clients with certificates issued by that CA.
 struct Setup {
     dir: TempDir,
     authority: Authority,
@@ -153,7 +154,7 @@ async fn revoked_certificate_is_refused_by_a_list_in_a_file() {
     let server = setup.server();
     assert_eq!(setup.connect(&server, 7, None).await, REVOKED);
     assert_eq!(setup.connect(&server, 8, None).await, "");
-    // The list is replaced while the server runs.
+    // Replace the revocation list while the server is running.
     let next = path.with_extension("next");
     std::fs::write(&next, setup.authority.list(&[7, 8], LATER)).unwrap();
     std::fs::rename(next, path).unwrap();
@@ -318,7 +319,8 @@ async fn addresses_in_certificates_of_strangers_are_not_used() {
     let stranger = Setup::new(None);
     let url = web.url("ca.crl");
     assert_ne!(stranger.connect(&server, 8, Some(&url)).await, "");
-    // This client is trusted, but the address in its certificate is not an HTTP URL, so nothing is downloaded.
+    // This client is trusted, but the distribution point in its certificate is not an HTTP URL, so nothing is
+    // downloaded.
     assert_eq!(setup.connect(&server, 8, Some("ldap://127.0.0.1/ca")).await, NO_LIST);
     tokio::select! {
         () = server.maintain() => {}

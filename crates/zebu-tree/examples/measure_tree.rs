@@ -95,7 +95,7 @@ fn path(at: usize) -> String {
     format!("/bench/parent-{:04}/node-{:010}", at % PARENTS, at)
 }
 
-/// Maps consecutive numbers to scattered numbers below `end`.
+/// Maps consecutive numbers to values scattered across the range below `end`.
 fn scattered(at: usize, end: usize) -> usize {
     at.wrapping_mul(0x9e37_79b1).rotate_left(7) % end
 }
@@ -110,8 +110,7 @@ fn resident_bytes() -> usize {
         * 4096
 }
 
-/// Processor time used by this thread, in nanoseconds. Unlike elapsed time, it does not include the time used by other
-/// programs.
+/// CPU time used by this thread, in nanoseconds. Unlike wall-clock time, it excludes time used by other programs.
 fn processor_ns() -> u64 {
     let schedstat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     schedstat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0)

@@ -15,23 +15,23 @@ use crate::Settings;
 
 mod names;
 
-/// The scheme of superusers, who have all permissions on every node.
+/// ACL scheme for superusers, who have all permissions on every node.
 pub const SUPER: &str = "super";
-/// The scheme of IP addresses.
+/// ACL scheme for IP addresses.
 pub const IP: &str = "ip";
-/// The scheme of user names with passwords.
+/// ACL scheme for user name and password authentication.
 pub const DIGEST: &str = "digest";
 
-/// The scheme of users that SASL has authenticated.
+/// ACL scheme for SASL-authenticated users.
 pub const SASL: &str = "sasl";
-/// The scheme of certificate subjects.
+/// ACL scheme for certificate subjects.
 pub const X509: &str = "x509";
 
 /// The SASL user who matches every `sasl` entry in an ACL.
 pub(crate) const SASL_SUPER: &str = "super";
 /// The scheme that matches every client.
 pub(crate) const WORLD: &str = "world";
-/// The only name in the scheme [`WORLD`].
+/// The only valid name in the [`WORLD`] scheme.
 pub(crate) const ANYONE: &str = "anyone";
 
 /// Encoded size of an ACL entry with two empty strings, in bytes.
@@ -72,8 +72,8 @@ fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
         && (id.id == SASL_SUPER || settings.any_sasl_user.as_deref() == Some(entry))
 }
 
-/// Converts the ACL of a request into the ACL to store: removes duplicates, and replaces `auth` entries with the
-/// client's identities.
+/// Converts a request's ACL into the form to store: removes duplicates and replaces `auth` entries with the client's
+/// identities.
 ///
 /// `room` is how many more bytes the transaction may grow by. Each identity substituted for an `auth` entry counts
 /// against it. Without this limit, a short request could turn into a huge transaction.

@@ -1,4 +1,4 @@
-//! The table of ACLs. Nodes refer to an ACL by its id.
+//! The ACL table. Nodes refer to ACLs by id.
 
 use alloc::vec::Vec;
 
@@ -33,7 +33,7 @@ impl AclTable {
         }
     }
 
-    /// Records one more use of `list`, and returns its id.
+    /// Increments the reference count for `list` and returns its id.
     pub(crate) fn acquire(&mut self, list: &AclList) -> u32 {
         if list.is_open() {
             return OPEN;
@@ -89,7 +89,7 @@ impl AclTable {
         entry.and_then(Option::as_ref).map_or(0, |entry| entry.nodes as usize)
     }
 
-    /// Returns the ACL with this number.
+    /// Returns the ACL with this id.
     pub(crate) fn rights(&self, number: u32) -> &Rights {
         const OPEN_RIGHTS: &Rights = &Rights::OPEN;
         match self.entries.get(number as usize) {
@@ -98,7 +98,7 @@ impl AclTable {
         }
     }
 
-    /// Returns the key of an ACL in snapshots.
+    /// Returns the key that identifies an ACL in snapshots.
     pub(crate) fn snapshot_key(number: u32) -> i64 {
         if number == OPEN {
             snapshot::ACL_KEY_OPEN

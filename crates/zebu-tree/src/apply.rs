@@ -45,11 +45,11 @@ impl Changes for () {
 pub enum Outcome {
     /// The transaction was applied, and there is nothing else to report.
     Done,
-    /// Metadata of the created or changed node, after the transaction.
+    /// The created or changed node's metadata after the transaction.
     Stat(Stat),
     /// One outcome for each element of a multi.
     Multi(Vec<Self>),
-    /// Error code of a refused request. Replaying a transaction that the tree already contains can also return an
+    /// Error code for a refused request. Replaying a transaction that the tree already contains can also return an
     /// error.
     Error(i32),
 }
@@ -145,9 +145,9 @@ impl Tree {
 
     /// Resets an existing node as if this transaction had just created it.
     ///
-    /// The leader prepares a create only if the path does not exist. So if it does exist, the create is being replayed
-    /// onto a later state of the tree. The node comes from this transaction or a later one, and the rest of the replay
-    /// will update or recreate it. Its children are kept, because they are newer too.
+    /// The leader prepares a create only if the path does not exist. If it does exist, the create is being replayed
+    /// onto a later state of the tree. The existing node was created by this transaction or a later one, and the rest
+    /// of the replay will update or recreate it. Its children are kept, because they are newer too.
     ///
     /// Java ZooKeeper resets only the ACL, which is not always enough. The log may not show that the node was deleted,
     /// because a close-session transaction need not list the session's nodes. The existing node may then belong to
@@ -259,7 +259,7 @@ impl Tree {
     fn apply_close_session(&mut self, header: &TxnHeader, paths: &[String], changes: &mut impl Changes) {
         let session = header.session;
         for path in paths {
-            // Apply the deletion even if the node no longer exists, because this also raises the `pzxid` of its parent.
+            // Apply the delete even if the node no longer exists, because it also advances the parent's `pzxid`.
             self.apply_delete(header.zxid, path, changes);
         }
         for path in self.ephemerals(session) {
@@ -328,8 +328,7 @@ impl Tree {
         let Some(top) = self.find(QUOTA) else { return };
         let limits = self.subtree(top).filter(|slot| self.nodes.name(*slot) == quota::LIMITS);
         let limited: BTreeSet<String> = limits.map(|slot| self.path_of(self.nodes.parent(slot))).collect();
-        // Process descendants before their ancestors, so that the sizes of the ancestors can be computed from cached
-        // sizes.
+        // Process descendants first, so that their ancestors' sizes can be computed from cached values.
         for parent in limited.into_iter().rev() {
             if let Some(limited) = quota::limited_path(&parent) {
                 self.quotas.add(limited);
@@ -338,7 +337,7 @@ impl Tree {
         }
     }
 
-    // Changes to single nodes.
+    // Operations on individual nodes.
 
     /// Adds a node below an existing parent. `change` may modify the parent's metadata.
     #[allow(clippy::too_many_arguments, reason = "what a node is made of")]
@@ -373,8 +372,7 @@ impl Tree {
         slot
     }
 
-    /// Removes a node without children. `change` may modify the parent's metadata. Returns the length of the node's
-    /// data.
+    /// Removes a childless node and returns the length of its data. `change` may modify the parent's metadata.
     pub(crate) fn remove_leaf(&mut self, path: &str, slot: Slot, change: impl FnOnce(&mut StatPersisted)) -> usize {
         self.capture(slot);
         self.capture(self.nodes.parent(slot));
@@ -402,8 +400,8 @@ impl Tree {
         self.change_digest(path, change);
     }
 
-    /// Replaces a node's data and applies `change` to its metadata. Returns the length of the old data and the new
-    /// state of the node.
+    /// Replaces a node's data and applies `change` to its metadata. Returns the old data length and the node's new
+    /// state.
     pub(crate) fn set_data(
         &mut self,
         path: &str,
@@ -474,7 +472,7 @@ impl Tree {
         }
     }
 
-    /// Updates the tree's digest. `change` is the difference between the new and the old digest of the node at `path`.
+    /// Updates the tree digest. `change` is the difference between the new and old digests of the node at `path`.
     pub(crate) fn change_digest(&mut self, path: &str, change: u64) {
         if self.settings.digest && digest::covers(path) {
             self.digest = self.digest.wrapping_add(change);
@@ -546,8 +544,8 @@ pub(crate) struct Replaced {
     pub(crate) acl: u32,
 }
 
-/// Returns a function that applies `change` to a node's metadata. The function returns the difference between the
-/// node's new and old digest.
+/// Returns a closure that applies `change` to a node's metadata and returns the difference between the node's new and
+/// old digests.
 fn restat(path: &str, change: impl FnOnce(&mut StatPersisted)) -> impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> u64 {
     move |body, value| {
         let prefix = digest_prefix(path, body, value);

@@ -14,8 +14,7 @@
 //! | data: length, bytes | 1 and more | the data is short |
 //! | data: index of the value, digest prefix | 4, 4 | the data is long |
 //!
-//! The fields for children come first and have fixed widths, because a path lookup reads them in every node along the
-//! path.
+//! The child fields come first and are fixed-width, because a path lookup reads them from every node along the path.
 
 use alloc::vec::Vec;
 
@@ -36,7 +35,7 @@ const DATA_LONG: u8 = 1 << 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stored<'a> {
     Null,
-    /// The bytes of the data.
+    /// Short data, stored inline.
     Short(&'a [u8]),
     /// Long data, which is stored outside the node. `value` is its index, and `prefix` is its digest prefix, which is
     /// cached because it is slow to compute.
@@ -52,8 +51,8 @@ pub(crate) struct Body<'a> {
     pub(crate) name: &'a [u8],
     pub(crate) stat: StatPersisted,
     pub(crate) children: Children,
-    /// CRC-32 of path and data, see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data. Also
-    /// cached for nodes that have ever had children, because their child counters change often.
+    /// CRC-32 of the path and data; see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data, and
+    /// for nodes that have ever had children, whose child counters change often.
     pub(crate) prefix: Option<u32>,
     /// Id of the ACL in the [`AclTable`](crate::acl_table::AclTable).
     pub(crate) acl: u32,
@@ -119,7 +118,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Reads the output of [`Body::encode`]. Ignores any bytes after it.
+    /// Decodes the output of [`Body::encode`], ignoring any trailing bytes.
     pub(crate) fn decode(bytes: &'a [u8]) -> Self {
         let flags = bytes[0];
         let has = |flag: u8| flags & flag != 0;
@@ -171,7 +170,7 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Reads only the children.
+    /// Decodes only the node's child fields.
     pub(crate) fn decode_children(bytes: &[u8]) -> Children {
         let flags = bytes[0];
         if flags & HAS_CHILDREN == 0 {
@@ -181,7 +180,7 @@ impl<'a> Body<'a> {
         Children::from_raw(rest.int(), rest.int(), flags & CHILDREN_IN_TABLE != 0)
     }
 
-    /// Reads only the name.
+    /// Decodes only the node's name.
     #[inline]
     pub(crate) fn decode_name(bytes: &'a [u8]) -> &'a [u8] {
         let children_bytes = if bytes[0] & HAS_CHILDREN == 0 { 0 } else { 24 };
@@ -189,8 +188,7 @@ impl<'a> Body<'a> {
     }
 }
 
-/// The bytes that have not been read yet. They were written by [`Body::encode`], so an unexpected end is a bug and
-/// causes a panic.
+/// The remaining unread bytes. They were written by [`Body::encode`], so running out early is a bug and causes a panic.
 struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {
@@ -263,7 +261,7 @@ fn put_pair(out: &mut Vec<u8>, first: i64, second: i64) {
     let (first_len, second_len) = (len(first), len(second));
     out.push(first_len | second_len << 4);
     for (number, len) in [(first, first_len), (second, second_len)] {
-        // Writing all eight bytes and removing the excess is faster than a copy of variable length.
+        // Writing all eight bytes and truncating the excess is faster than a variable-length copy.
         let end = out.len() + usize::from(len);
         out.extend_from_slice(&number.to_le_bytes());
         out.truncate(end);

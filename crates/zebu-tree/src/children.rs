@@ -1,8 +1,8 @@
-//! The children of a node: one linked list (a chain) if there are few, a hash table of chains if there are many.
+//! A node's children: a single linked list (a chain) if there are few, or a hash table of chains if there are many.
 //!
-//! A chain links the slots of the children themselves. A table has about as many chains as the parent has children. It
-//! grows and shrinks by one chain at a time (linear hashing, Litwin 1980), so no single insertion is slow, however many
-//! children there are.
+//! Chains are linked directly through the children's slots. A table has about as many chains as the parent has
+//! children. It grows and shrinks by one chain at a time (linear hashing, Litwin 1980), so no single insertion is slow,
+//! however many children there are.
 
 use alloc::vec::Vec;
 
@@ -22,7 +22,7 @@ pub(crate) enum Children {
         first: Slot,
         count: u32,
     },
-    /// The children are in a table.
+    /// The children are in a hash table.
     Table {
         table: u32,
         count: u32,
@@ -55,7 +55,7 @@ impl Children {
     }
 }
 
-/// The tables of all parents that have one.
+/// The hash tables of all parents with enough children to need one.
 #[derive(Default)]
 pub(crate) struct Tables {
     tables: Vec<Table>,
@@ -216,7 +216,7 @@ impl Table {
         link.next = core::mem::replace(&mut self.chains[place], slot);
     }
 
-    /// Adds a chain by splitting an existing one: moves the slots that belong to the new chain.
+    /// Adds a chain by splitting an existing one and moving over the slots that now belong in the new chain.
     fn grow(&mut self, slots: &mut Slots) {
         if self.chains.len() == self.chains.capacity() {
             self.chains.reserve_exact(self.chains.len() / 8 + 4);
@@ -250,7 +250,7 @@ impl Table {
         place & !(1 << place.ilog2())
     }
 
-    /// Joins all chains into one and returns its first slot. The table is then empty.
+    /// Joins all chains into one and returns its first slot, leaving the table empty.
     fn join(&mut self, slots: &mut Slots) -> Slot {
         let mut first = NONE;
         for chain in core::mem::take(&mut self.chains) {

@@ -1,4 +1,4 @@
-//! The maximum depth of a tree.
+//! The limit on tree depth.
 
 /// Maximum depth of a node. Java servers write and read the tree recursively. With the JVM's default stack size, they
 /// can neither write a snapshot nor restart if a node is more than two to three thousand levels deep. This limit is

@@ -1,7 +1,7 @@
 //! The tree digest: a wrapping sum of one CRC-32 per node.
 //!
-//! The CRC-32 covers a node's path, data and metadata, in this order. The checksum of path and data can therefore be
-//! cached: if only the metadata changes, only its 60 bytes are hashed again.
+//! The CRC-32 covers a node's path, data and metadata, in that order. The checksum of the path and data can therefore
+//! be cached, so a metadata-only change rehashes just the 60 metadata bytes.
 //!
 //! Source: `org.apache.zookeeper.server.DigestCalculator`, `AdHash`.
 
@@ -12,8 +12,8 @@ use zebu_proto::StatPersisted;
 #[cfg(test)]
 pub(crate) const EMPTY_TREE: u64 = 1_371_985_504;
 
-/// A path and its data are copied into one buffer for hashing if their combined length is at most this. Copying so few
-/// bytes is faster than a second call to [`Hasher::update`].
+/// Maximum combined length at which a path and its data are copied into one buffer for hashing. Copying so few bytes is
+/// faster than a second call to [`Hasher::update`].
 const JOINED_BYTES_MAX: usize = 192;
 
 /// Returns whether the tree digest includes the node at `path`. It includes all nodes except those below `/zookeeper`.
@@ -21,7 +21,7 @@ pub(crate) fn covers(path: &str) -> bool {
     !path.starts_with("/zookeeper/")
 }
 
-/// CRC-32 of path and data: the part of a node's digest that does not depend on its metadata.
+/// CRC-32 of the path and data: the part of a node's digest that does not depend on its metadata.
 pub(crate) fn prefix(path: &str, data: &[u8]) -> u32 {
     // In the digest, the root's path is empty, not "/".
     prefix_of_bytes(if path == "/" { b"" } else { path.as_bytes() }, data)

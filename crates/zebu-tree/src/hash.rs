@@ -3,5 +3,5 @@
 use foldhash::quality::FixedState;
 use hashbrown::HashMap;
 
-/// A hash map with a given seed. No result may depend on its iteration order.
+/// A hash map with a caller-supplied seed. Results must never depend on its iteration order.
 pub(crate) type SeededMap<K, V> = HashMap<K, V, FixedState>;

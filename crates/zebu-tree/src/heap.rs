@@ -1,4 +1,4 @@
-//! A memory allocator for blocks of bytes, with little overhead per block.
+//! An allocator for byte blocks, with low per-block overhead.
 //!
 //! Blocks of the same size share 16 KiB pages, and each block has a 4-byte id. A general-purpose allocator rounds sizes
 //! up by 10% on average and returns 8-byte addresses. In a tree of a million 130-byte nodes, that would cost 20 more
@@ -8,28 +8,28 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 const PAGE_BYTES: usize = 16 * 1024;
-/// Smallest block size. With smaller blocks, a page would hold more than the index in a [`Block`] can address.
+/// Smallest block size. Any smaller, and a page would hold more blocks than the index in a [`Block`] can address.
 const BLOCK_BYTES_MIN: usize = PAGE_BYTES >> BLOCK_BITS;
 /// Largest block size within a page. Larger blocks are allocated separately.
 const BLOCK_BYTES_MAX: usize = 2048;
-/// Block sizes up to this one are multiples of 4. Larger block sizes are multiples of 32.
+/// Block sizes are multiples of 4 up to this size, and multiples of 32 above it.
 const FINE_BYTES_MAX: usize = 512;
 const FINE_CLASSES: usize = (FINE_BYTES_MAX - BLOCK_BYTES_MIN) / 4 + 1;
 const CLASSES: usize = FINE_CLASSES + (BLOCK_BYTES_MAX - FINE_BYTES_MAX) / 32;
-/// Number of bits in a [`Block`] that contain its index within the page. The other 21 bits contain the page number,
-/// which limits the heap to 32 GiB.
+/// Number of bits in a [`Block`] that hold its index within the page. The other 21 bits hold the page number, which
+/// limits the heap to 32 GiB.
 const BLOCK_BITS: u32 = 10;
 /// Marks a block that is allocated separately.
 const LARGE: u32 = 1 << 31;
-/// Marks the end of a page's list of free blocks.
+/// Marks the end of a page's free list.
 const NO_BLOCK: u16 = u16::MAX;
 
-/// A block of a [`Heap`].
+/// Handle to a block in a [`Heap`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block(u32);
 
 impl Block {
-    /// Denotes no block.
+    /// Sentinel meaning "no block".
     pub(crate) const NONE: Self = Self(u32::MAX);
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Heap {
     pages: Vec<Page>,
     /// For each block size, the pages with free space.
     roomy: Vec<Vec<u32>>,
-    /// Numbers of pages that are not in use.
+    /// Page numbers that are not in use.
     vacant: Vec<u32>,
     large: Vec<Option<Box<[u8]>>>,
     large_vacant: Vec<u32>,
@@ -85,7 +85,7 @@ impl Heap {
         Block(page.expect("less than 32 GiB in pages") << BLOCK_BITS | u32::from(index))
     }
 
-    /// Returns the bytes of a block, including the padding at its end.
+    /// Returns a block's contents, including trailing padding.
     #[inline]
     pub(crate) fn bytes(&self, block: Block) -> &[u8] {
         if block.0 & LARGE != 0 {
@@ -97,8 +97,8 @@ impl Heap {
         &page.bytes[usize::from(index) * bytes..][..bytes]
     }
 
-    /// Replaces the bytes of a block. If the new bytes need another block size, they go to a new block and the old one
-    /// is freed. Returns the block that contains the new bytes.
+    /// Replaces a block's contents. If the new contents need a different block size, they move to a new block and the
+    /// old one is freed. Returns the block that now holds them.
     pub(crate) fn replace(&mut self, block: Block, bytes: &[u8]) -> Block {
         if block.0 & LARGE == 0 {
             let (page, index) = place(block);
@@ -246,7 +246,7 @@ const fn class_bytes(class: usize) -> usize {
     }
 }
 
-/// Returns the page of a block, and the block's index within the page.
+/// Returns a block's page and its index within that page.
 fn place(block: Block) -> (usize, u16) {
     let index = block.0 & ((1 << BLOCK_BITS) - 1);
     let index = u16::try_from(index).expect("ten bits fit into sixteen");

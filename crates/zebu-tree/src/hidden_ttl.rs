@@ -1,27 +1,26 @@
 //! Handles TTL nodes that the server's settings prevent it from recognizing.
 //!
-//! The owner field of a TTL node holds its time to live. Without `extendedTypesEnabled`, a server reads this field as a
-//! session id, so the node looks like an ephemeral node whose session is gone. Without `emulate353TTLNodes`, the same
-//! happens to TTL nodes in the 3.5.3 format.
+//! A TTL node's owner field holds its TTL. Without `extendedTypesEnabled`, a server reads this field as a session id,
+//! so the node looks like an ephemeral node whose session is gone. Without `emulate353TTLNodes`, the same happens to
+//! TTL nodes in the 3.5.3 format.
 //!
 //! Java ZooKeeper deletes such nodes when it starts serving clients (`ZooKeeperServer.loadData`). Zebu keeps them, and
-//! restores them from snapshots, for two reasons. The nodes may have children. And Java servers take the setting from
-//! the command line, so it is easily lost, for example in a migration. The nodes do not expire until the setting is
-//! enabled again.
+//! restores them from snapshots, for two reasons. First, they may have children. Second, Java servers take the setting
+//! from the command line, so it is easily lost, for example during a migration. The nodes do not expire until the
+//! setting is re-enabled.
 
 use zebu_proto::{Owner, OwnerRules, SessionId};
 
 use crate::Tree;
 
-/// Bits 40 to 63 of the owner field of a TTL node in the format of release 3.5.3. In the current format, they are
-/// `0xff0000`.
+/// Bits 40 to 63 of a TTL node's owner field in the 3.5.3 format. In the current format, they are `0xff0000`.
 const FORMAT_353: u64 = 0x80_0000;
 
 impl Tree {
-    /// Returns the time to live in milliseconds if `owner` encodes one instead of a session id.
+    /// Returns the TTL in milliseconds if `owner` encodes a TTL rather than a session id.
     ///
-    /// Servers with the id 128 or 255 can issue session ids that look like an encoded time to live. An id that belongs
-    /// to an existing session is therefore always treated as a session id.
+    /// Servers with id 128 or 255 can issue session ids that look like an encoded TTL, so an id that belongs to an
+    /// existing session is always treated as a session id.
     #[must_use]
     pub fn hidden_ttl_ms(&self, owner: SessionId) -> Option<i64> {
         const KNOWN: OwnerRules = OwnerRules {

@@ -1,6 +1,6 @@
 //! The znode tree as a deterministic state machine.
 //!
-//! Each write passes through two steps:
+//! Every write goes through two steps:
 //!
 //! * [`Pending::prepare`] checks a request against the tree *and* the transactions in flight, and creates the
 //!   transaction that will be logged, replicated and applied. It runs only on the leader or on a standalone server.

@@ -1,7 +1,7 @@
 //! Reads long child lists incrementally while the tree changes.
 //!
-//! Reading two million names at once would block writers for too long. So a listing reads the names in portions, and
-//! the caller releases the tree between portions. The names are stored in pages, one per range of adjacent slots. The
+//! Reading two million names at once would block writers for too long, so a listing reads them in batches, and the
+//! caller releases the tree lock between batches. The names are stored in pages, one per range of adjacent slots. The
 //! tree counts node insertions and removals for each group of 1024 slots, and a page is reread if its count has
 //! changed. Once all pages are up to date at the same time, the list is a consistent view of the tree at that moment.
 //!
@@ -16,8 +16,8 @@ use zebu_proto::jute::Write;
 use crate::node::{Nodes, ROOT, Slot};
 use crate::tree::NodeView;
 
-/// Target number of children in a page. Larger pages would take longer to read again after a change. With smaller
-/// pages, a long list would need too many pages.
+/// Target number of children per page. Larger pages would take longer to reread after a change; with smaller ones, a
+/// long list would need too many pages.
 const PAGE_CHILDREN: usize = 2048;
 /// Maximum number of slot groups in a page. Without this limit, a parent with few children in a large tree would have
 /// very large pages.
@@ -28,7 +28,7 @@ const NAME_COST: usize = 8;
 /// The child names read so far for one node. A listing must always be used with the same tree.
 pub struct Listing {
     parent: Slot,
-    /// Number of slot groups in a page.
+    /// Number of slot groups per page.
     page_groups: usize,
     pages: Vec<Page>,
     /// Initial value of `portion`, the number of slots to examine in each [`Listing::update`]. `portion` grows while
@@ -61,8 +61,8 @@ impl Listing {
         }
     }
 
-    /// Reads the next portion of a node's child names. Returns whether the list is complete. A complete list shows the
-    /// current state of the tree, and stays correct until the caller releases the reference to the tree.
+    /// Reads the next batch of a node's child names and returns whether the list is complete. A complete list reflects
+    /// the current state of the tree, and stays accurate for as long as the caller holds its reference to the tree.
     pub fn update(&mut self, node: &NodeView<'_>) -> bool {
         let (tree, parent) = node.place();
         let nodes = &tree.nodes;
@@ -86,8 +86,8 @@ impl Listing {
             left = left.saturating_sub(cost);
             self.read += 1;
             if self.read > 2 * pages {
-                // The list changes faster than it is read. Larger portions make writers wait a little longer, but
-                // ensure that reading completes.
+                // The list is changing faster than it can be read. Larger batches make writers wait a little longer,
+                // but guarantee that the read finishes.
                 self.portion *= 2;
                 self.read = 0;
             }
@@ -137,5 +137,5 @@ fn read_page(nodes: &Nodes, parent: Slot, groups: core::ops::Range<usize>) -> (V
     (Value::from(&names[..]), cost)
 }
 
-/// Maximum number of children to list without a [`Listing`]. Reading this many names takes about a millisecond.
+/// Maximum number of children to list without a [`Listing`]. Reading that many names takes about a millisecond.
 pub const LONG_LIST: u32 = 8192;

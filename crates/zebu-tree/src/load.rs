@@ -1,9 +1,9 @@
 //! Builds a tree from a snapshot.
 //!
 //! Java servers keep applying transactions while they write a snapshot, and they write the ACL table before the nodes.
-//! So a node in a snapshot may refer to an ACL that was created too late to be in the table. The transaction that set
-//! this ACL then follows, from the log or from the leader sending the tree. Until it is applied, nobody has access to
-//! the node.
+//! A snapshot node may therefore refer to an ACL that was created too late to be in the table. The transaction that set
+//! the ACL arrives later, either from the log or from the leader that sent the tree. Until it is applied, nobody can
+//! access the node.
 //!
 //! Source: `org.apache.zookeeper.server.DataTree.serialize`, `ReferenceCountedACLCache.addUsage`.
 
@@ -17,7 +17,7 @@ use crate::hash::SeededMap;
 use crate::node::{ROOT, Slot};
 use crate::{Settings, Tree};
 
-/// The reason why a snapshot is inconsistent.
+/// Why a snapshot is inconsistent.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LoadError {
@@ -27,7 +27,7 @@ pub enum LoadError {
         /// The node.
         path: String,
     },
-    /// A path occurs twice.
+    /// A path appears twice.
     #[error("the node {path:?} is in the snapshot twice")]
     Twice {
         /// The node.
@@ -56,7 +56,7 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// Starts with an empty tree.
+    /// Creates a loader with an empty tree.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         let acls = SeededMap::with_hasher(foldhash::quality::FixedState::with_seed(settings.hash_seed));
@@ -74,7 +74,7 @@ impl Loader {
         self.tree.sessions.insert(session, timeout_ms);
     }
 
-    /// Adds an entry of the ACL table.
+    /// Adds an ACL table entry.
     pub fn acl(&mut self, key: i64, list: AclList) {
         self.acls.insert(key, list);
     }
@@ -82,7 +82,7 @@ impl Loader {
     /// Adds a node. Its parent must already have been added.
     ///
     /// # Errors
-    /// If the node is inconsistent with the sections and nodes added before.
+    /// If the node is inconsistent with previously added sections and nodes.
     pub fn node(&mut self, record: &NodeRecord<'_>) -> Result<(), LoadError> {
         let path = &*record.path;
         let data = record.data.map_or(ValueRef::Null, ValueRef::Bytes);

@@ -1,4 +1,4 @@
-//! Storage of nodes. Each node has a slot of 16 bytes, and a block with its other properties in packed form.
+//! Node storage. Each node has a 16-byte slot, plus a block that holds its remaining properties in packed form.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -12,10 +12,10 @@ use crate::body::{Body, Stored};
 use crate::children::{Children, Tables};
 use crate::heap::{Block, Heap};
 
-/// Number of a slot. The root has slot 0.
+/// A slot number. The root is in slot 0.
 pub(crate) type Slot = u32;
 
-/// Denotes no slot.
+/// Sentinel meaning "no slot".
 pub(crate) const NONE: Slot = u32::MAX;
 
 /// The root's slot.
@@ -33,17 +33,17 @@ pub(crate) struct Nodes {
     heap: Heap,
     values: Values,
     hash: FixedState,
-    /// Buffer for the packed form of a node.
+    /// Scratch buffer for encoding a node.
     scratch: Vec<u8>,
 }
 
-/// The contents of a node, without its name, position and children.
+/// A node's contents, excluding its name, position and children.
 pub(crate) struct Content<'a> {
     pub(crate) data: ValueRef<'a>,
     pub(crate) stat: &'a StatPersisted,
     /// Id of the ACL in the [`AclTable`](crate::acl_table::AclTable).
     pub(crate) acl: u32,
-    /// CRC-32 of path and data, see [`digest::prefix`](crate::digest::prefix).
+    /// CRC-32 of the path and data; see [`digest::prefix`](crate::digest::prefix).
     pub(crate) prefix: u32,
 }
 
@@ -73,7 +73,7 @@ impl Nodes {
     /// their children. It is fast, because the slots are contiguous in memory.
     pub(crate) fn count_below(&self, top: Slot) -> usize {
         const BITS: u32 = u64::BITS;
-        // One bit for each slot, starting with `top`. The bits of `top` and its descendants are set.
+        // One bit per slot, starting at `top`. The bit is set for `top` and for each of its descendants.
         let mut family = alloc::vec![0_u64; (self.end() - top).div_ceil(BITS) as usize];
         family[0] = 1;
         let mut count = 0;
@@ -148,7 +148,7 @@ impl Nodes {
         Body::decode(self.bytes(slot))
     }
 
-    /// Returns the data of the node with this body.
+    /// Returns the data of the node described by `body`.
     pub(crate) fn value<'a>(&'a self, body: &Body<'a>) -> ValueRef<'a> {
         match body.data {
             Stored::Null => ValueRef::Null,
@@ -182,7 +182,7 @@ impl Nodes {
         (first != NONE).then_some(first)
     }
 
-    /// Returns the next child of the same parent.
+    /// Returns the node's next sibling.
     pub(crate) fn next_sibling(&self, slot: Slot) -> Option<Slot> {
         let link = self.slots.link(slot);
         if link.next != NONE {
@@ -250,7 +250,7 @@ impl Nodes {
         (slot, changed)
     }
 
-    /// Removes a node without children from its slot and from its parent. `change` may modify the parent.
+    /// Removes a childless node, freeing its slot and unlinking it from its parent. `change` may modify the parent.
     pub(crate) fn remove<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let link = *self.slots.link(slot);
         let children = self.children(link.parent);
@@ -266,7 +266,7 @@ impl Nodes {
         })
     }
 
-    /// Changes a node's properties, except the data. If the node has or had children, `change` must set the digest
+    /// Changes a node's properties other than its data. If the node has ever had children, `change` must set the digest
     /// prefix.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
@@ -332,8 +332,8 @@ impl Nodes {
         }
     }
 
-    /// Returns 32 bits of the name's hash. The table of a parent's children uses the low bits. Lookups compare all 32
-    /// bits before they compare names.
+    /// Returns a 32-bit hash of the name. A parent's child table uses the low bits. Lookups compare all 32 bits before
+    /// comparing names.
     fn hash(&self, name: &[u8]) -> u32 {
         let [a, b, c, d, ..] = self.hash.hash_one(name).to_le_bytes();
         u32::from_le_bytes([a, b, c, d])
@@ -386,7 +386,7 @@ impl Values {
 /// The position of a node in the tree.
 #[derive(Clone, Copy)]
 pub(crate) struct Link {
-    /// Slot of the parent. The root is its own parent. In a free slot, this is [`NONE`].
+    /// The parent's slot, or [`NONE`] if this slot is free. The root is its own parent.
     parent: Slot,
     /// The next child in the same chain.
     pub(crate) next: Slot,
@@ -409,10 +409,10 @@ const CHUNK: usize = 1024;
 /// Number of slots in a group. Changes are counted per group.
 pub(crate) const GROUP: usize = CHUNK;
 
-/// The positions of all nodes, by slot.
+/// The positions of all nodes, indexed by slot.
 ///
-/// A parent's slot number is always lower than the slot numbers of its children. Reading the slots in order therefore
-/// returns parents before their children, as a snapshot requires.
+/// A parent's slot number is always lower than its children's. Reading the slots in order therefore yields parents
+/// before their children, as snapshots require.
 #[derive(Default)]
 pub(crate) struct Slots {
     chunks: Vec<Vec<Link>>,
@@ -450,7 +450,7 @@ impl Slots {
     /// Returns the position of the node in `slot`, which must contain a node.
     ///
     /// # Panics
-    /// If the slot is free, which means that the tree is damaged.
+    /// If the slot is free, which means the tree is corrupt.
     pub(crate) fn link(&self, slot: Slot) -> &Link {
         self.get(slot).expect("a linked slot holds a node")
     }

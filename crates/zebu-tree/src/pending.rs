@@ -31,13 +31,13 @@ mod sessions;
 pub struct RequestContext<'a> {
     /// The client's session.
     pub session: SessionId,
-    /// The request number that the client chose.
+    /// The client-assigned request number.
     pub cxid: Xid,
     /// The transaction's zxid.
     pub zxid: Zxid,
     /// The leader's wall-clock time.
     pub time: WallMillis,
-    /// The client's identities when it sent the request.
+    /// The client's identities at the time it sent the request.
     pub ids: &'a [Id],
     /// Whether the session exists and is not being closed.
     pub session_is_live: bool,
@@ -48,7 +48,7 @@ pub struct Pending {
     records: HashTable<Record>,
     hash: FixedState,
     owner_rules: OwnerRules,
-    /// References to the records, oldest first. Some of the records may have been replaced or removed since.
+    /// References to the records, oldest first. Some records may since have been replaced or removed.
     order: VecDeque<Place>,
     /// For each session, the path hashes of its ephemeral nodes created or changed by prepared transactions, oldest
     /// first. Sessions without such nodes have no entry.
@@ -84,7 +84,7 @@ struct Record {
     state: Option<NodeState>,
 }
 
-/// The properties of a node that are needed to check later requests.
+/// The node properties needed to validate later requests.
 #[derive(Clone)]
 struct NodeState {
     stat: StatPersisted,
@@ -97,7 +97,7 @@ struct NodeState {
 }
 
 impl NodeState {
-    /// Counts a child that the transaction `zxid` creates. If `cversion` has overflowed, the node keeps the maximum
+    /// Accounts for a child created by transaction `zxid`. If `cversion` has overflowed, the node keeps the maximum
     /// value, because applying a transaction never lowers it.
     fn add_child(&mut self, zxid: Zxid, cversion: i32) {
         if cversion > self.stat.cversion {
@@ -161,8 +161,8 @@ impl Pending {
         }
     }
 
-    /// Returns the transaction for a write request. It contains either the effect of the request or the error code with
-    /// which the request is refused.
+    /// Returns the transaction for a write request. It contains either the request's effect or, if the request is
+    /// refused, an error code.
     ///
     /// # Panics
     /// If the request is not a write.
@@ -193,7 +193,7 @@ impl Pending {
         }
     }
 
-    /// Undoes the last prepared transaction, and returns one that refuses the same request with `error`.
+    /// Undoes the last prepared transaction and returns a replacement that refuses the same request with `error`.
     pub fn refuse_last(&mut self, context: &RequestContext<'_>, error: ErrorCode) -> TxnRecord {
         self.rollback(0);
         self.digest = self.undo.digest;
@@ -210,7 +210,8 @@ impl Pending {
         self.record(tree.settings(), context, prepared)
     }
 
-    /// Returns the transaction that deletes a container or an expired TTL node, if the node may still be deleted.
+    /// Returns the transaction that deletes a container or an expired TTL node, if the node is still eligible for
+    /// deletion.
     pub fn delete_container(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str) -> TxnRecord {
         self.begin();
         let prepared = self.remove_container(tree, context, path);
@@ -223,7 +224,7 @@ impl Pending {
         self.records.len()
     }
 
-    /// Removes the records of all transactions up to `zxid`. Call this when they have been applied.
+    /// Removes the records of all transactions up to `zxid`. Call this once they have been applied.
     pub fn applied(&mut self, zxid: Zxid) {
         self.applied = zxid;
         while let Some(place) = self.order.front().copied()
@@ -366,20 +367,20 @@ impl Pending {
         }
     }
 
-    /// Subtracts a node from the tree's digest.
+    /// Subtracts a node's contribution from the tree digest.
     fn count_out(&mut self, path: &str, state: &NodeState) {
         let digest = state.digest.unwrap_or_else(|| state.digest_at(path));
         self.digest = self.digest.wrapping_sub(digest);
     }
 
-    /// Adds a new or changed node to the tree's digest.
+    /// Adds a new or changed node's contribution to the tree digest.
     fn count_in(&mut self, path: &str, state: &mut NodeState) {
         let digest = state.digest_at(path);
         state.digest = Some(digest);
         self.digest = self.digest.wrapping_add(digest);
     }
 
-    /// Records a change to an existing node, whose state so far is `node`.
+    /// Records a change to an existing node. `node` is its state before the change.
     fn change(&mut self, zxid: Zxid, path: &str, mut node: NodeState, change: impl FnOnce(&mut NodeState)) {
         self.count_out(path, &node);
         change(&mut node);
@@ -658,7 +659,7 @@ impl Pending {
     }
 }
 
-/// Returns the opcode and time to live of a create inside a multi. Both depend on the create's flags.
+/// Returns the opcode and TTL for a create inside a multi. Both depend on the create's flags.
 ///
 /// Unless `create2_txns_in_multi` is set, a create2 becomes a create, as with Java leaders up to 3.8.1. The resulting
 /// node is the same, and older servers do not accept a create2 transaction inside a multi (ZOOKEEPER-4026).
@@ -725,8 +726,8 @@ fn check_ttl(settings: &Settings, ttl_ms: i64, mode: CreateMode, op: OpCode) -> 
         check(ttl_ms > 0 && ttl_ms <= Owner::TTL_MS_MAX, ErrorCode::BadArguments)
     } else {
         check(ttl_ms < 0, ErrorCode::BadArguments)?;
-        // Refuse createTTL for nodes without a time to live. Java ZooKeeper accepts it if the time to live is −1, but
-        // then fails to apply the transaction.
+        // Refuse createTTL for node types that have no TTL. Java ZooKeeper accepts it if the TTL is −1, but then fails
+        // to apply the transaction.
         check(op != OpCode::CreateTtl, ErrorCode::BadArguments)
     }
 }

@@ -11,9 +11,9 @@ use alloc::string::String;
 
 use crate::tree::{QUOTA, SYSTEM};
 
-/// Name of the node with the limits.
+/// Name of the node that holds a quota's limits.
 pub const LIMITS: &str = "zookeeper_limits";
-/// Name of the node with the usage.
+/// Name of the node that holds a quota's usage.
 pub const STATS: &str = "zookeeper_stats";
 
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
@@ -127,7 +127,7 @@ impl Quotas {
     }
 }
 
-/// Size of a subtree, including its top.
+/// Size of a subtree, including its top node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Size {
     /// Number of nodes.
@@ -136,9 +136,8 @@ pub(crate) struct Size {
     pub(crate) bytes: i64,
 }
 
-/// Maximum number of bytes to parse from a quota node. This is eight times the length of the longest string that
-/// ZooKeeper writes. The limit is needed because any client can write long data into a quota node, and every write in
-/// the quota's subtree parses this data again.
+/// Maximum number of bytes to parse from a quota node: eight times the longest string ZooKeeper writes. The limit is
+/// needed because any client can store large data in a quota node, and every write in the quota's subtree reparses it.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
 /// The contents of a `zookeeper_limits` or `zookeeper_stats` node: `count=N,bytes=N`, followed by `=` and `;key=N` for
@@ -147,15 +146,15 @@ const TEXT_BYTES_MAX: usize = 1 << 10;
 /// If a client wrote unknown keys, Java ZooKeeper preserves them when it updates the usage. Zebu drops them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Track {
-    /// Number of nodes: the soft limit in a `zookeeper_limits` node, the current number in a `zookeeper_stats` node. −1
-    /// means not set.
+    /// Node count: the soft limit in a `zookeeper_limits` node, or the current count in a `zookeeper_stats` node. −1
+    /// means unset.
     pub count: i64,
-    /// Number of data bytes: the soft limit in a `zookeeper_limits` node, the current number in a `zookeeper_stats`
-    /// node. −1 means not set.
+    /// Data size in bytes: the soft limit in a `zookeeper_limits` node, or the current size in a `zookeeper_stats`
+    /// node. −1 means unset.
     pub bytes: i64,
-    /// Hard limit on the number of data bytes. `None` if the node's data does not contain this key, −1 for no limit.
+    /// Hard limit on data bytes. `None` if the key is absent from the node's data; −1 means no limit.
     byte_hard_limit: Option<i64>,
-    /// Hard limit on the number of nodes. `None` if the node's data does not contain this key, −1 for no limit.
+    /// Hard limit on the node count. `None` if the key is absent from the node's data; −1 means no limit.
     count_hard_limit: Option<i64>,
 }
 
@@ -212,15 +211,14 @@ impl Track {
         text
     }
 
-    /// Returns the limit on the number of nodes: the hard limit if there is one, otherwise the soft limit. −1 for no
-    /// limit.
+    /// Returns the node count limit: the hard limit if there is one, otherwise the soft limit. −1 means no limit.
     #[must_use]
     pub fn count_limit(&self) -> i64 {
         self.count_hard_limit.filter(|limit| *limit > -1).unwrap_or(self.count)
     }
 
-    /// Returns the limit on the number of data bytes: the hard limit if there is one, otherwise the soft limit. −1 for
-    /// no limit.
+    /// Returns the data size limit in bytes: the hard limit if there is one, otherwise the soft limit. −1 means no
+    /// limit.
     #[must_use]
     pub fn bytes_limit(&self) -> i64 {
         self.byte_hard_limit.filter(|limit| *limit > -1).unwrap_or(self.bytes)

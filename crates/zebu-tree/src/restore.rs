@@ -2,7 +2,8 @@
 //!
 //! The caller repeats two steps until no differences remain:
 //!
-//! 1. [`Restoration::compare`] examines the current tree in portions, so the caller can release the tree in between.
+//! 1. [`Restoration::compare`] examines the current tree in batches, so the caller can release the tree lock in
+//!    between.
 //! 2. [`Restoration::next_deletions`] and [`Restoration::next_changes`] return the transactions: first the deletions,
 //!    children before parents, then all other changes, parents before children.
 //!
@@ -28,8 +29,8 @@ use crate::{Tree, is_too_deep, quota};
 
 /// Bytes of data compared per call to [`Restoration::compare`]. This takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of changes in a transaction, and its approximate maximum size in bytes. Only a single large node may
-/// exceed this size.
+/// Maximum number of changes per transaction, and the approximate maximum transaction size in bytes. The size is
+/// exceeded only for a single large node.
 const TXN_CHANGES_MAX: usize = 256;
 const TXN_BYTES_MAX: usize = 64 << 10;
 /// Log overhead per change in bytes, excluding path, data and ACL. Rounded up.
@@ -45,7 +46,7 @@ const HELPER: &str = "zebu-child-counter";
 const CREATE: u8 = 1;
 /// The node exists, but its data or version differs from the snapshot.
 const DATA: u8 = 1 << 1;
-/// The node exists, but its ACL or the version of its ACL differs from the snapshot.
+/// The node exists, but its ACL or ACL version differs from the snapshot.
 const ACL: u8 = 1 << 2;
 /// The node exists, but its child counter is lower than in the snapshot.
 const COUNTER: u8 = 1 << 3;
@@ -60,7 +61,7 @@ const USAGE: u8 = 1 << 6;
 /// Flags that depend only on the snapshot, so they do not change when the trees are compared again.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
-/// The order in which nodes are created: first those with the flag `LIMITS`, then those with `USAGE`, then all others.
+/// Node creation order: first nodes flagged `LIMITS`, then those flagged `USAGE`, then the rest.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
 /// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
@@ -73,7 +74,7 @@ pub enum Unfit {
         /// The node.
         path: &'static str,
     },
-    /// Java servers would crash on creating the node.
+    /// Creating the node would crash Java servers.
     #[error("Java servers cannot have the node {path:?}")]
     Fatal {
         /// The node.
@@ -102,7 +103,7 @@ pub struct Difference {
     pub changed: usize,
     /// Number of nodes to delete.
     pub deleted: usize,
-    /// Approximate size of all necessary transactions in the log, in bytes.
+    /// Approximate log space needed for all the transactions, in bytes.
     pub log_bytes: u64,
 }
 
@@ -118,7 +119,7 @@ impl Difference {
 /// snapshot's tree.
 pub struct Restoration {
     wanted: Tree,
-    /// The node with the ensemble's configuration.
+    /// The node that holds the ensemble configuration.
     config: Option<Slot>,
     left_out: usize,
     /// Id of the placeholder for ACLs that are missing from the snapshot. If a node with this placeholder already
@@ -126,29 +127,29 @@ pub struct Restoration {
     unknown_acl: Option<u32>,
     /// For each snapshot node, flags for the steps needed to restore it. Indexed by slot.
     plan: Vec<u8>,
-    /// For each node of the snapshot, the number of its children that must still be created.
+    /// For each snapshot node, how many of its children still need to be created.
     missing: Vec<u32>,
-    /// For each node of the current tree, the slot of the same node in the snapshot, or [`NONE`].
+    /// For each node in the current tree, the slot of the matching snapshot node, or [`NONE`].
     twins: Vec<Slot>,
     /// Child counters of nodes that must be deleted and recreated because their type, or an ancestor's, differs from
     /// the snapshot. Keyed by snapshot slot, and accumulated across comparisons. A counter must never decrease, because
     /// clients may have seen sequential names generated from it.
     counters: BTreeMap<Slot, i32>,
-    /// The nodes of the current tree that must be deleted, parents before children.
+    /// Nodes to delete from the current tree, parents before children.
     surplus: Vec<Slot>,
     /// First slot of the current tree that has not been compared yet.
     compared: Slot,
-    /// The next node of the snapshot to create or change: the current index in [`ORDER`], and the slot.
+    /// The next snapshot node to create or change, as an index into [`ORDER`] and a slot.
     next: (usize, Slot),
     /// ACL changes. Each needs its own transaction, because Java servers do not accept them inside a multi.
     acls: VecDeque<Txn>,
-    /// The result of the last comparison of two ACLs: the id of the ACL in the current tree, the id of the ACL in the
-    /// snapshot, and whether the ACLs are equal.
+    /// Cached result of the last ACL comparison: the ACL id in the current tree, the ACL id in the snapshot, and
+    /// whether the two ACLs are equal.
     last_acls: Option<(u32, u32, bool)>,
 }
 
 impl Restoration {
-    /// Prepares to restore the tree of a snapshot.
+    /// Prepares to restore a snapshot's tree.
     ///
     /// # Errors
     /// If the snapshot contains a node that some servers could not store.
@@ -228,7 +229,7 @@ impl Restoration {
         self.left_out
     }
 
-    /// Forgets the result of the last comparison, so that the trees can be compared again.
+    /// Discards the last comparison result so that the trees can be compared again.
     pub fn begin(&mut self) {
         for plan in &mut self.plan {
             *plan &= FIXED;
@@ -256,7 +257,7 @@ impl Restoration {
             return true;
         }
         self.twins.resize(end as usize, NONE);
-        // The ids of ACLs may have changed since the last call.
+        // ACL ids may have changed since the last call.
         self.last_acls = None;
         let group = self.compared as usize / GROUP;
         let mut bytes = 0;
@@ -275,7 +276,7 @@ impl Restoration {
         false
     }
 
-    /// Compares a node of the current tree with the snapshot. Returns the number of bytes compared.
+    /// Compares one node in the current tree with the snapshot. Returns the number of bytes compared.
     fn compare_node(&mut self, tree: &Tree, slot: Slot, parent: Slot) -> usize {
         let wanted = &self.wanted;
         let above = self.twins[parent as usize];
@@ -350,8 +351,8 @@ impl Restoration {
             && tree.nodes.find(parent, limits).is_none()
     }
 
-    /// Returns the result of a complete comparison. Call this once after each comparison, before the changes are
-    /// requested.
+    /// Returns the result of a completed comparison. Call this once after each comparison, before requesting the
+    /// changes.
     pub fn difference(&mut self) -> Difference {
         let mut difference = Difference {
             deleted: self.surplus.len(),
@@ -464,7 +465,7 @@ impl Restoration {
                 parent_cversion: of_parent.saturating_sub(later),
             }));
         }
-        // Clients and transactions call the root `/`.
+        // Clients and transactions refer to the root as `/`.
         let own_path = if slot == ROOT { "/" } else { path };
         if needs_data {
             changes.push(Txn::SetData {
@@ -505,8 +506,7 @@ impl Restoration {
 }
 
 impl Tree {
-    /// Converts the limits of all quotas to the form that all Java servers can read. The same happens when clients
-    /// write limits.
+    /// Converts all quota limits to a form that every Java server can read, just as when clients write limits.
     fn make_limits_readable(&mut self) {
         let quotas = self.find(QUOTA).into_iter();
         let limits = quotas.flat_map(|top| self.subtree(top));
@@ -546,7 +546,7 @@ impl Tree {
     }
 }
 
-/// Returns whether a node is a quota's usage node, which the server writes itself. `plan` holds the node's flags.
+/// Returns whether a node is a quota's usage node, which the server maintains itself. `plan` holds the node's flags.
 fn is_usage(plan: u8, name: &[u8]) -> bool {
     plan & USAGE != 0 && name == quota::STATS.as_bytes()
 }

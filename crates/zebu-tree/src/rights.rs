@@ -30,15 +30,14 @@ struct Index {
     named: SeededMap<Id, Perms>,
     /// Union of the permissions in all `sasl` entries.
     any_sasl: Perms,
-    /// Permissions by network. A network consists of an address and a prefix length. All address bits after the prefix
-    /// are zero.
+    /// Permissions by network, keyed by address and prefix length. All address bits after the prefix are zero.
     networks: SeededMap<(IpAddr, u32), Perms>,
     /// The prefix lengths that occur in `networks`.
     lengths: BTreeSet<u32>,
 }
 
 impl Rights {
-    /// The rights of [`AclList::OPEN`].
+    /// The permissions granted by [`AclList::OPEN`].
     pub const OPEN: Self = Self {
         list: AclList::OPEN,
         index: None,

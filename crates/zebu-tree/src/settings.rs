@@ -1,4 +1,4 @@
-//! Settings of the tree.
+//! Tree settings.
 
 use alloc::sync::Arc;
 use core::fmt::{self, Debug, Formatter};
@@ -7,10 +7,10 @@ use zebu_proto::{Id, OwnerRules};
 
 use crate::access::{DIGEST, SASL, X509};
 
-/// Settings of the tree. All servers in an ensemble must use the same values, unless stated otherwise.
+/// Tree settings. All servers in an ensemble must use the same values unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// How to interpret the `ephemeralOwner` field of nodes (`extendedTypesEnabled`, `emulate353TTLNodes`).
+    /// How to interpret a node's `ephemeralOwner` field (`extendedTypesEnabled`, `emulate353TTLNodes`).
     pub owner_rules: OwnerRules,
     /// `skipACL`: ACLs are not enforced.
     pub skip_acl: bool,
@@ -109,7 +109,7 @@ impl Debug for QuotaRefused {
     }
 }
 
-/// All values compare as equal, because the function does not affect the tree.
+/// All values compare equal, because the callback does not affect the tree.
 impl PartialEq for QuotaRefused {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -31,8 +31,8 @@ pub struct Capture {
     nodes: usize,
 }
 
-/// The first slot that has not been read for the snapshot yet. The snapshot reader advances this position while it
-/// holds the shared lock, so no writer runs at the same time. Writers never change it.
+/// The first slot not yet read for the snapshot. The snapshot reader advances this position while holding the shared
+/// lock, so it never races with a writer. Writers never change it.
 #[derive(Default)]
 struct Progress {
     next: AtomicU32,
@@ -53,7 +53,7 @@ struct Active {
     saved: BTreeMap<Slot, Option<Image>>,
 }
 
-/// The nodes that were saved for a capture that has ended. Drop this value to free their memory.
+/// The nodes saved for a finished capture. Drop this value to free their memory.
 pub struct Leftovers(#[allow(dead_code, reason = "held to be dropped")] Option<BTreeMap<Slot, Option<Image>>>);
 
 /// A node as it was when the capture began.
@@ -88,8 +88,8 @@ impl Tree {
         }
     }
 
-    /// Appends nodes to `out` until `out` contains `bytes_wanted` bytes or no nodes are left. After the last node,
-    /// appends the end mark. Returns whether the snapshot is complete.
+    /// Appends nodes to `out` until it contains `bytes_wanted` bytes or no nodes are left. Appends the end marker after
+    /// the last node. Returns whether the snapshot is complete.
     ///
     /// # Panics
     /// If the capture has ended.
@@ -128,8 +128,8 @@ impl Tree {
         is_done
     }
 
-    /// Ends a capture, even if its snapshot is incomplete, and returns the nodes saved for it. Freeing these nodes
-    /// takes time, so release the tree before dropping them.
+    /// Ends a capture, even if its snapshot is incomplete, and returns the nodes saved for it. Freeing them takes time,
+    /// so release the tree lock before dropping them.
     #[must_use = "a statement drops it while the tree is still held"]
     pub fn end_capture(&mut self, capture: &Capture) -> Leftovers {
         let place = self
@@ -185,7 +185,7 @@ impl Capture {
         self.zxid
     }
 
-    /// Returns the tree digest of the snapshot.
+    /// Returns the snapshot's tree digest.
     #[must_use]
     pub const fn digest(&self) -> u64 {
         self.digest

@@ -12,8 +12,7 @@ use core::cmp::Reverse;
 use crate::Tree;
 use crate::node::{GROUP, ROOT, Slot};
 
-/// Measures the size of every subtree. This needs 13 bytes of memory for each node, which is little compared to the
-/// node itself.
+/// Measures the size of every subtree. Uses 13 bytes of memory per node, which is small compared to the node itself.
 pub struct Survey {
     /// Total bytes of data in each subtree, indexed by the slot of the subtree's top node.
     bytes: Vec<u64>,
@@ -26,7 +25,7 @@ pub struct Survey {
     pass: Pass,
 }
 
-/// The passes over all slots.
+/// Which pass over the slots the survey is in.
 #[derive(Clone, Copy)]
 enum Pass {
     Sizes,
@@ -59,7 +58,7 @@ impl Survey {
     }
 
     /// Examines the next thousand slots, which takes about 100 µs. Returns whether the survey is complete. Callers can
-    /// release their lock on the tree between two calls.
+    /// release the tree lock between calls.
     pub fn advance(&mut self, tree: &Tree) -> bool {
         if self.groups_left == 0 {
             self.groups_left = self.bytes.len() / GROUP;
@@ -162,7 +161,7 @@ mod tests {
         for (path, bytes) in [("/a", 1), ("/a/b", 0), ("/a/b/large", 5000), ("/many", 0)] {
             add(&mut tree, path, bytes);
         }
-        // More nodes than a group has slots.
+        // Add more nodes than fit in one slot group.
         for number in 0..3000 {
             add(&mut tree, &alloc::format!("/many/{number}"), 1);
         }

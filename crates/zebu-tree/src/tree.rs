@@ -1,4 +1,4 @@
-//! The tree of znodes, and the sessions.
+//! The znode tree and its sessions.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
@@ -24,7 +24,7 @@ use crate::{Rights, Settings, digest};
 pub(crate) const SYSTEM: &str = "/zookeeper";
 /// Path below which clients create quota nodes.
 pub(crate) const QUOTA: &str = "/zookeeper/quota";
-/// Path of the node with the ensemble's configuration.
+/// Path of the node that holds the ensemble configuration.
 pub const CONFIG: &str = "/zookeeper/config";
 
 /// The replicated state: znodes, sessions, and the last transaction applied.
@@ -103,8 +103,8 @@ impl Tree {
         self.change_digest("", digest::node(prefix, stat));
     }
 
-    /// Creates the server's own nodes if they are missing. This is not a transaction, and does not change the
-    /// `cversion` of the parents.
+    /// Creates the server's own nodes if they are missing. This is not a transaction and does not change their parents'
+    /// `cversion`.
     pub(crate) fn ensure_system_nodes(&mut self) {
         let fresh = StatPersisted::default();
         let config = StatPersisted { aversion: -1, ..fresh };
@@ -197,7 +197,7 @@ impl Tree {
     }
 
     /// Returns up to `count` of a session's ephemeral paths, starting at position `from`, along with the position to
-    /// resume from (`None` at the end). Start with position 0. Callers can release the tree between calls.
+    /// resume from (`None` at the end). Start with position 0. Callers can release the tree lock between calls.
     #[must_use]
     pub fn ephemerals_from(&self, session: SessionId, from: u32, count: usize) -> (Vec<String>, Option<u32>) {
         let Some(slots) = self.ephemerals.get(&session) else {
@@ -256,9 +256,9 @@ impl Tree {
 
     /// Returns the paths of the containers and TTL nodes that have expired.
     ///
-    /// A container expires when its last child is deleted. A container that never had a child expires when it has not
-    /// been written to for `never_used_ms_max` (0: never). A TTL node expires when it has no children and has not been
-    /// written to for its time to live.
+    /// A container expires when its last child is deleted. A container that never had a child expires after
+    /// `never_used_ms_max` without a write (0 means never). A TTL node expires once it has no children and has not been
+    /// written to within its TTL.
     ///
     /// Source: `org.apache.zookeeper.server.ContainerManager.getCandidates`.
     #[must_use]
@@ -266,8 +266,8 @@ impl Tree {
         self.expired_containers_in(0..self.slots(), now_ms, never_used_ms_max)
     }
 
-    /// Like [`Tree::expired_containers`], but examines only the nodes in a range of slots, so that callers can examine
-    /// a large tree in several steps. All slots are below [`Tree::slots`].
+    /// Like [`Tree::expired_containers`], but examines only a range of slots, so callers can scan a large tree in
+    /// several steps. All slot numbers are less than [`Tree::slots`].
     #[must_use]
     pub fn expired_containers_in(&self, slots: Range<u32>, now_ms: i64, never_used_ms_max: i64) -> Vec<String> {
         let candidates = self.containers.range(slots.clone()).chain(self.ttl_nodes.range(slots));
@@ -319,7 +319,7 @@ impl Tree {
         String::from_utf8(path).expect("names come from strings")
     }
 
-    /// Appends the path of a node.
+    /// Appends a node's path to `out`.
     pub(crate) fn push_path(&self, slot: Slot, out: &mut Vec<u8>) {
         let way_up = || core::iter::successors(Some(slot), |at| Some(self.nodes.parent(*at)));
         let names = || {
@@ -381,12 +381,12 @@ impl Tree {
         size
     }
 
-    /// Returns the ACL of a node.
+    /// Returns a node's ACL.
     pub(crate) fn acl(&self, slot: Slot) -> &Rights {
         self.acls.rights(self.nodes.acl(slot))
     }
 
-    /// Writes the ensemble's configuration into [`CONFIG`]. Each server does this when it starts to serve clients. The
+    /// Writes the ensemble configuration into [`CONFIG`]. Each server does this when it starts serving clients. The
     /// write is not a transaction, and the digest does not cover this node.
     ///
     /// Source: `ZKDatabase.initConfigInZKDatabase`.
@@ -413,7 +413,7 @@ impl Tree {
     }
 }
 
-/// Returns the cached digest prefix of a node, or computes it.
+/// Returns a node's digest prefix, computing it if it is not cached.
 pub(crate) fn digest_prefix(path: &str, body: &Body<'_>, value: ValueRef<'_>) -> u32 {
     body.prefix.unwrap_or_else(|| digest::prefix(path, value.as_bytes()))
 }
@@ -427,7 +427,7 @@ pub(crate) struct State<'a> {
     pub(crate) digest_prefix: u32,
 }
 
-/// Read access to a node.
+/// A read-only view of a node.
 #[derive(Clone, Copy)]
 pub struct NodeView<'a> {
     tree: &'a Tree,
@@ -443,14 +443,14 @@ impl<'a> NodeView<'a> {
         self.tree.nodes.value(&self.body)
     }
 
-    /// Returns the node's metadata, in the form that clients receive.
+    /// Returns the node's metadata as clients see it.
     #[must_use]
     pub fn stat(&self) -> Stat {
         let stat = self.body.stat;
         stat.to_stat(self.data().len(), self.children_count(), self.tree.settings.owner_rules)
     }
 
-    /// Returns the node's metadata, in the form that is written to snapshots.
+    /// Returns the node's metadata as stored in snapshots.
     #[must_use]
     pub const fn stored_stat(&self) -> StatPersisted {
         self.body.stat
@@ -472,7 +472,7 @@ impl<'a> NodeView<'a> {
         self.tree.acls.rights(self.body.acl)
     }
 
-    /// Returns the number of the node's children.
+    /// Returns how many children the node has.
     #[must_use]
     pub const fn children_count(&self) -> u32 {
         self.body.children.count()

@@ -17,17 +17,17 @@ use crate::{Tree, digest};
 pub struct Divergence {
     /// The transaction after which the trees differ.
     pub zxid: Zxid,
-    /// The digest in the transaction.
+    /// The digest recorded in the transaction.
     pub expected: u64,
-    /// The digest of this tree.
+    /// This tree's digest.
     pub found: u64,
 }
 
 /// The result of comparing the tree with a digest from another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// No comparison is possible: the digest is missing, has another version, or was computed with another character
-    /// set.
+    /// No comparison is possible: the digest is missing, has a different version, or was computed with a different
+    /// character set.
     Incomparable,
     /// The trees are equal.
     Equal,
@@ -40,7 +40,7 @@ pub enum Verdict {
 pub struct Replayed {
     /// Number of transactions after which the tree's digest differed from the logged digest.
     pub divergences: u64,
-    /// The first difference.
+    /// The first digest mismatch.
     pub first: Option<Divergence>,
     /// Whether the tree may partly reflect transactions that are missing from the log.
     pub is_fuzzy: bool,
@@ -63,8 +63,8 @@ impl Tree {
         }
     }
 
-    /// Compares the tree with the digest `expected`, which was computed by version `version` of the digest algorithm.
-    /// `zxid` is the last applied transaction.
+    /// Compares the tree with `expected`, a digest computed by the given `version` of the digest algorithm. `zxid` is
+    /// the last applied transaction.
     pub fn verify_digest(&mut self, zxid: Zxid, version: i32, expected: u64) -> Verdict {
         if !self.settings.digest || version != TxnDigest::VERSION {
             return Verdict::Incomparable;
@@ -88,8 +88,8 @@ impl Tree {
         })
     }
 
-    /// Detects whether the digests in an epoch were computed with a character set other than UTF-8. This requires a
-    /// pass over the whole tree, so it is checked only at the first difference in an epoch, and the result is cached.
+    /// Detects whether an epoch's digests were computed with a character set other than UTF-8. This takes a pass over
+    /// the whole tree, so it is done only for the first mismatch in an epoch, and the result is cached.
     fn detect_foreign_charset(&mut self, epoch: Epoch, expected: u64) -> bool {
         if let Some(charset) = self.charset.filter(|charset| charset.epoch == epoch) {
             return charset.is_foreign;
@@ -99,21 +99,20 @@ impl Tree {
         is_foreign
     }
 
-    /// Returns whether a Java server with the same data may compute a different digest than this tree, because of its
-    /// character set.
+    /// Returns whether a Java server with the same data might compute a different digest because of its character set.
     #[must_use]
     pub const fn has_foreign_paths(&self) -> bool {
         self.foreign_paths > 0
     }
 
-    /// Returns the result of comparing the tree's digests with the digests in the log during replay, as recorded with
+    /// Returns the result of checking the tree against the logged digests during replay, as recorded by
     /// [`Tree::set_replayed`].
     #[must_use]
     pub const fn replayed(&self) -> Replayed {
         self.replayed
     }
 
-    /// Records the result of comparing the tree's digests with the digests in the log.
+    /// Records the result of checking the tree against the logged digests.
     pub const fn set_replayed(&mut self, replayed: Replayed) {
         self.replayed = replayed;
     }
@@ -209,11 +208,11 @@ mod tests {
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         let is_different = |verdict| matches!(verdict, Verdict::Different(_));
         assert!(is_different(verdict(&mut tree, other)));
-        // The first difference in an epoch determines the character set that is assumed for the whole epoch.
+        // The first mismatch in an epoch determines which character set is assumed for the whole epoch.
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);
-        // An equal digest shows that the character set is UTF-8 after all.
+        // A matching digest shows that the character set is UTF-8 after all.
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         assert!(is_different(verdict(&mut tree, other)));
     }

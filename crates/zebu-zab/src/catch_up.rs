@@ -1,4 +1,4 @@
-//! Synchronization of a learner with its leader or observer master.
+//! Synchronizes a learner with its leader or observer master.
 //!
 //! The learner first receives DIFF, TRUNC or SNAP, and then the missing transactions in batches. The server prepares a
 //! batch only after the learner has received the previous one. This bounds memory: the server never queues all missing
@@ -25,7 +25,7 @@ const PORTION_BYTES_MAX: usize = crate::history::BYTES_MAX;
 /// Estimated overhead per transaction in a batch, in bytes. It matters only for very small transactions.
 const TXN_BYTES: usize = 64;
 
-/// A request to read transactions from the log on disk for a learner.
+/// A request to read transactions from the on-disk log for a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogRead {
     /// The learner that needs the transactions.
@@ -62,12 +62,12 @@ pub(crate) const LOST: &str = "what it lacks is no longer in the log";
 pub struct SyncLimits {
     /// Maximum number of concurrent snapshot transfers (`zookeeper.leader.maxConcurrentSnapSyncs`).
     pub snapshots: usize,
-    /// Maximum number of concurrent transfers of missing transactions (`zookeeper.leader.maxConcurrentDiffSyncs`).
+    /// Maximum number of concurrent DIFF or TRUNC synchronizations (`zookeeper.leader.maxConcurrentDiffSyncs`).
     pub diffs: usize,
 }
 
 impl Default for SyncLimits {
-    /// Sets no limits.
+    /// No limits by default.
     fn default() -> Self {
         Self {
             snapshots: usize::MAX,
@@ -77,9 +77,9 @@ impl Default for SyncLimits {
 }
 
 impl SyncLimits {
-    /// Returns the reason to refuse an observer whose synchronization exceeds a limit, or `None` if it is within the
-    /// limits. The first message in `sent` shows whether the observer receives a snapshot or transactions. `all`
-    /// contains all synchronizations in progress, including this one.
+    /// Returns the reason for refusing an observer whose synchronization would exceed a limit, or `None` if it is
+    /// within the limits. The first message in `sent` shows whether the observer is getting a snapshot or transactions.
+    /// `all` contains every synchronization in progress, including this one.
     pub(crate) fn refusal<'a>(
         self,
         sent: &[LeaderEffect],
@@ -102,24 +102,24 @@ impl SyncLimits {
     }
 }
 
-/// The next step in the synchronization of a learner.
+/// The next step in synchronizing a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Wait for the result of this read.
     Read(LogRead),
     /// The learner has been sent the whole history.
     Complete,
-    /// The missing transactions are no longer in the log. The learner must connect again.
+    /// The missing transactions are no longer in the log. The learner must reconnect.
     Lost,
 }
 
-/// The committed history of a server.
+/// A server's committed history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// Last transaction in the log on disk. `None` if the log cannot be read; a learner then receives all missing
-    /// transactions in one batch.
+    /// Last transaction in the on-disk log. `None` if the log cannot be read, in which case a learner receives all
+    /// missing transactions in one batch.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -127,26 +127,26 @@ pub(crate) struct Committed<'a> {
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     learner: LearnerId,
-    /// Last transaction of the learner's own history.
+    /// Last transaction in the learner's own history.
     last_zxid: Zxid,
     /// The learner's log is known to contain every transaction in this server's history after this zxid. `None` if no
     /// such zxid is known.
     logged_after: Option<Zxid>,
-    /// Kind of synchronization, and the last transaction that the learner already had or was sent. `None` until the
-    /// kind is decided.
+    /// The kind of synchronization, and the last transaction that the learner already had or has been sent. `None`
+    /// until the kind is chosen.
     sent: Option<(SyncKind, Zxid)>,
     /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
     /// Whether the last [`LogRead`] was empty ([`CatchUp::pause`]).
     is_pausing: bool,
     portion_bytes: usize,
-    /// How far the learner lagged behind when the previous batch was prepared: the last zxid of the history minus the
-    /// last zxid sent to the learner.
+    /// The learner's lag when the previous batch was prepared: the history's last zxid minus the last zxid sent to the
+    /// learner.
     distance: i64,
 }
 
 impl CatchUp {
-    /// Creates the synchronization state of a learner whose history ends with `last_zxid`.
+    /// Creates the synchronization state for a learner whose history ends at `last_zxid`.
     pub(crate) const fn new(learner: LearnerId, last_zxid: Zxid) -> Self {
         Self {
             learner,
@@ -182,7 +182,7 @@ impl CatchUp {
     /// Starts the synchronization.
     pub(crate) fn begin(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let plan = committed.recent.plan(self.last_zxid, self.logged_after);
-        // Do not read the log for a learner without a history, because it needs a snapshot.
+        // A learner with no history needs a snapshot, so do not read the log for it.
         let may_read = self.last_zxid > Zxid::ZERO && committed.durable.is_some_and(|durable| durable > self.last_zxid);
         if plan == SyncPlan::Older && may_read {
             return self.read(self.last_zxid, committed);
@@ -196,7 +196,7 @@ impl CatchUp {
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
     }
 
-    /// Continues with the result of a [`LogRead`].
+    /// Resumes the synchronization with the result of a [`LogRead`].
     pub(crate) fn answered(
         &mut self,
         part: Option<LogPart>,
@@ -251,7 +251,7 @@ impl CatchUp {
         self.next(committed, out)
     }
 
-    /// Sends a batch from memory, or requests a read of the log if memory does not hold the next transactions.
+    /// Sends a batch from memory, or requests a log read if the next transactions are not in memory.
     fn next(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let Committed { recent, durable } = committed;
         let Some((_, sent)) = self.sent else { return Next::Lost };
@@ -323,7 +323,7 @@ impl CatchUp {
     }
 }
 
-/// Pending reads of the log.
+/// Pending log reads.
 #[derive(Debug, Default)]
 pub(crate) struct LogReads(pub(crate) VecDeque<LogRead>);
 
@@ -405,8 +405,8 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while 30 transactions of 100 KiB are written during each read, plus `during_first` more
-    /// during the first read. Returns the transactions sent to the learner after the initial message.
+    /// Synchronizes a learner while 30 transactions of 100 KiB each are written during every read, plus an extra
+    /// `during_first` during the first read. Returns the transactions sent to the learner after the initial message.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);

@@ -17,13 +17,13 @@ use crate::vote::{Ballot, NO_PROPOSAL, Vote};
 /// A message on the election port. The driver adds the committed configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notification {
-    /// The role of the sender.
+    /// The sender's role.
     pub state: PeerState,
     /// The leader that the sender proposes, or the leader that it chose in the last election.
     pub vote: Vote,
     /// The election round of that vote.
     pub round: i64,
-    /// Notification format version of the sender. Servers with version 0 do not update the epoch in their votes.
+    /// The sender's notification format version. Servers using version 0 do not update the epoch in their votes.
     pub version: i32,
 }
 
@@ -34,7 +34,7 @@ const UNTRUSTED: Zxid = Zxid(-1);
 /// Format version of the notifications that zebu sends.
 const VERSION: i32 = 2;
 
-/// Maximum interval between notifications from a server that waits for the others to elect a leader: an observer, or a
+/// Maximum interval between notifications from a server that is waiting for others to elect a leader: an observer, or a
 /// voter that may have lost data.
 const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 
@@ -50,7 +50,7 @@ const ASK_OBSERVERS_MS: u64 = 2000;
 /// asks the other voters for their proposals.
 const YIELD_MS: u64 = 1000;
 
-/// A notification with its receiver.
+/// A notification and its recipient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outgoing {
     /// The receiver.
@@ -83,7 +83,7 @@ impl Default for ElectionTimes {
     }
 }
 
-/// The state with which a server enters an election.
+/// A server's state on entering an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Standing {
     /// Last transaction in the server's durable log, or -1 if the log is empty and the server may have lost its data.
@@ -99,7 +99,7 @@ pub(crate) struct Standing {
 /// The result of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// This server leads.
+    /// This server becomes the leader.
     Lead,
     /// This server follows or observes a leader.
     Learn {
@@ -108,7 +108,7 @@ pub(crate) enum Decision {
     },
 }
 
-/// The election state of one server, during and between elections.
+/// One server's election state, during and between elections.
 #[derive(Debug)]
 pub(crate) struct Election {
     me: Sid,
@@ -123,11 +123,12 @@ pub(crate) struct Election {
     supporters: BTreeSet<Sid>,
     /// Voters that are currently known to be unreachable.
     unreachable: BTreeSet<Sid>,
-    /// The last leader, if it closed the connection without sending its epoch.
+    /// The previous leader, if it closed the connection without sending its epoch.
     refused_by: Option<Sid>,
-    /// Whether the oracle permits this server to lead without the only other voter. `None` without an oracle.
+    /// Whether the oracle allows this server to lead without the other voter in a two-voter ensemble. `None` if there
+    /// is no oracle.
     oracle: Option<bool>,
-    /// Whether this server won the last election without the vote of the only other voter.
+    /// Whether this server won the last election without the other voter's vote, in a two-voter ensemble.
     is_alone: bool,
     looking: Option<Looking>,
     #[cfg(feature = "faults")]
@@ -138,9 +139,9 @@ pub(crate) struct Election {
 #[derive(Debug)]
 struct Looking {
     proposal: Vote,
-    /// Votes of the current round, by sender.
+    /// Votes in the current round, by sender.
     received: BTreeMap<Sid, Ballot>,
-    /// Votes from servers that already have a leader, whatever the round.
+    /// Votes from servers that already have a leader, regardless of round.
     outside: BTreeMap<Sid, Ballot>,
     /// For each sender, the last vote answered since this server's last broadcast.
     answered: BTreeMap<Sid, Ballot>,
@@ -148,11 +149,12 @@ struct Looking {
     repeat_at: Millis,
     /// Time at which this server proposes itself if no other candidate has appeared.
     yields_until: Millis,
-    /// Time at which this server stops waiting for the only other voter, even if that voter is reachable.
+    /// When this server stops waiting for the other voter in a two-voter ensemble, even if that voter is reachable.
     alone_at: Millis,
     /// Time at which this server starts asking the observers for their configuration.
     asks_observers_from: Millis,
-    /// Epoch of a leader that this server refuses to join because its own log has transactions from a later epoch.
+    /// Epoch of a leader that this server refuses to join because this server's log has transactions from a later
+    /// epoch.
     older: Option<Epoch>,
     /// Time at which this server's proposal wins if no better one arrives. `None` until a quorum agrees with the
     /// proposal.
@@ -160,7 +162,7 @@ struct Looking {
 }
 
 impl Election {
-    /// Creates the election state of a server that has not looked for a leader yet.
+    /// Creates the election state for a server that has not looked for a leader yet.
     #[must_use]
     pub(crate) fn new(me: Sid, members: Members, times: ElectionTimes, standing: Standing) -> Self {
         Self {
@@ -192,13 +194,13 @@ impl Election {
         }
     }
 
-    /// Injects a fault: the server joins a leader even if the leader's epoch is older than its own history.
+    /// Injects a fault: the server joins a leader even if the leader's epoch is older than the server's own history.
     #[cfg(feature = "faults")]
     pub(crate) const fn join_any_epoch(&mut self) {
         self.joins_any_epoch = true;
     }
 
-    /// The role of this server.
+    /// This server's role.
     #[must_use]
     pub(crate) const fn state(&self) -> PeerState {
         self.state
@@ -229,7 +231,7 @@ impl Election {
         self.supporters.contains(&sid)
     }
 
-    /// Time at which to call [`Election::tick`] next, if no message arrives earlier.
+    /// When [`Election::tick`] should next be called, unless a message arrives first.
     #[must_use]
     pub(crate) fn deadline(&self) -> Option<Millis> {
         let looking = self.looking.as_ref()?;
@@ -243,7 +245,7 @@ impl Election {
     /// Starts an election.
     pub(crate) fn look(&mut self, standing: Standing, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         self.state = PeerState::Looking;
-        // Java ZooKeeper's election fails with an exception if a voter proposes nobody in a configuration with groups.
+        // If the configuration has groups, Java ZooKeeper's election throws an exception when a voter proposes nobody.
         let may_yield = !standing.is_observer && !self.members.committed().is_hierarchical();
         self.standing = Standing {
             yields: standing.yields && may_yield,
@@ -289,8 +291,8 @@ impl Election {
         self.members = members;
     }
 
-    /// Follows the leader named in a new configuration, without an election. If the named server does not lead, a
-    /// normal election follows.
+    /// Follows the leader named in a new configuration, without an election. If that server turns out not to be
+    /// leading, a normal election is held.
     ///
     /// Source: `QuorumPeer.updateVote`.
     pub(crate) fn follow_named(&mut self, leader: Sid, standing: Standing) -> Decision {
@@ -304,7 +306,7 @@ impl Election {
         self.decide()
     }
 
-    /// Puts the established epoch into this server's vote, so that the votes of all members can be compared.
+    /// Updates this server's vote with the established epoch, so that all members' votes are comparable.
     ///
     /// Source: `QuorumPeer.updateElectionVote`.
     pub(crate) fn epoch_established(&mut self, epoch: Epoch) {
@@ -368,19 +370,18 @@ impl Election {
         None
     }
 
-    /// Records the decision of the oracle of a two-server ensemble: whether this server may lead without the other one.
+    /// Records the oracle's decision in a two-server ensemble: whether this server may lead without the other one.
     pub(crate) fn oracle_said(&mut self, may_lead_alone: bool, now: Millis) -> Option<Decision> {
         self.oracle = Some(may_lead_alone);
         self.count(now)
     }
 
-    /// Returns whether this server won the last election without the vote of the only other voter, as the oracle
-    /// permitted.
+    /// Returns whether this server won the last election alone, with the oracle's permission, in a two-voter ensemble.
     pub(crate) const fn is_alone(&self) -> bool {
         self.is_alone
     }
 
-    /// Sends the result of the last election to a server that has not asked for it.
+    /// Sends the last election result to a server unprompted.
     pub(crate) fn call(&self, to: Sid, out: &mut Vec<Outgoing>) {
         self.answer(to, self.decided, out);
     }
@@ -444,7 +445,7 @@ impl Election {
         let own = self.own_vote();
         let is_better_than = |vote: &Vote| self.is_better(&notification.vote, vote);
         let is_better = is_better_than(&self.looking.as_ref()?.proposal);
-        // A server that would rather not lead accepts any candidate with the same history, whatever the candidate's id.
+        // A server that would rather not lead accepts any candidate with the same history, regardless of id.
         let history = |vote: &Vote| (vote.peer_epoch, vote.zxid);
         let wins_tie = self.standing.yields
             && self.members.may_lead(notification.vote.leader)
@@ -472,7 +473,7 @@ impl Election {
                 looking.proposal = notification.vote;
                 self.propose(out);
             }
-            // The sender has not received this server's better proposal yet, because it began to look for a leader
+            // The sender has not received this server's better proposal yet, because it started looking for a leader
             // after this server's last broadcast.
             Ordering::Equal if looking.proposal.order(&notification.vote) == Ordering::Greater => {
                 self.answer_once(from, notification, out);
@@ -524,8 +525,8 @@ impl Election {
         None
     }
 
-    /// Returns whether a quorum agrees with `ballot`, and the leader named in `ballot` has reported that it leads. The
-    /// second condition excludes a leader that has failed.
+    /// Returns whether a quorum agrees with `ballot` and the leader it names has reported that it is leading. The
+    /// second condition rules out a failed leader.
     ///
     /// As in Java ZooKeeper, a quorum of the committed configuration is enough. An uncommitted configuration may have
     /// been lost together with its leader. This is safe, because the leader itself needs a quorum of every
@@ -539,8 +540,8 @@ impl Election {
         } else {
             votes.get(&leader).is_some_and(|vote| vote.is_leading)
         };
-        // With an oracle, one of two voters can lead without the vote of the other. When the other voter comes back, it
-        // must follow that leader even though no quorum voted for it.
+        // With an oracle, one of two voters can lead without the other's vote. When the other voter comes back, it must
+        // follow that leader even though no quorum voted for it.
         //
         // Source: `FastLeaderElection.receivedLeadingNotification`.
         let may_be_survivor = leader != self.me && self.oracle.is_some() && self.members.has_two_voters();
@@ -561,7 +562,7 @@ impl Election {
         }
     }
 
-    /// Counts the votes in this round. Returns the result of the election if it is decided.
+    /// Counts the votes in this round. Returns the election result, if there is one yet.
     fn count(&mut self, now: Millis) -> Option<Decision> {
         // A server that may have lost its data must not vote. Otherwise, it could elect itself whenever its own vote is
         // a quorum.

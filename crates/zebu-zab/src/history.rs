@@ -12,7 +12,7 @@ use zebu_proto::Zxid;
 /// only once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposal {
-    /// Zxid of the transaction.
+    /// The transaction's zxid.
     pub zxid: Zxid,
     /// Serialized header, body and digest.
     pub txn: Bytes,
@@ -29,19 +29,20 @@ pub fn follows(last: Zxid, next: Zxid) -> bool {
     }
 }
 
-/// Maximum total size of the transactions in memory.
+/// Maximum total size of the in-memory transactions.
 pub(crate) const BYTES_MAX: usize = 32 << 20;
 
 /// The most recent transactions, kept in memory without gaps.
 #[derive(Clone, Debug)]
 pub struct RecentHistory {
     entries: VecDeque<Proposal>,
-    /// The transaction directly before the first entry.
+    /// The transaction immediately before the first entry.
     base: Zxid,
     bytes: usize,
     /// Maximum number of transactions to keep (`zookeeper.commitLogCount`).
     count_max: usize,
-    /// Transactions after this one are kept for a learner that is catching up, even if there are more than `count_max`.
+    /// Transactions after this zxid are kept for a learner that is catching up, even if there are more than
+    /// `count_max`.
     needed_after: Option<Zxid>,
     #[cfg(feature = "faults")]
     truncates_anywhere: bool,
@@ -78,13 +79,13 @@ impl RecentHistory {
         self.needed_after = zxid;
     }
 
-    /// The last transaction.
+    /// Returns the zxid of the last transaction.
     #[must_use]
     pub fn last(&self) -> Zxid {
         self.entries.back().map_or(self.base, |entry| entry.zxid)
     }
 
-    /// The transaction directly before the first one in memory.
+    /// Returns the zxid immediately before the first in-memory transaction.
     #[must_use]
     pub const fn base(&self) -> Zxid {
         self.base
@@ -145,7 +146,7 @@ impl RecentHistory {
         self.base = zxid;
     }
 
-    /// Returns the transactions in memory after `zxid`.
+    /// Returns the in-memory transactions after `zxid`.
     pub fn after(&self, zxid: Zxid) -> impl Iterator<Item = &Proposal> {
         let start = self.entries.partition_point(|entry| entry.zxid <= zxid);
         self.entries.range(start..)
@@ -176,8 +177,8 @@ impl RecentHistory {
         match self.entries.get(next) {
             Some(entry) if entry.zxid == peer => SyncPlan::Diff { after: peer },
             Some(_) if names_no_txn || peer == self.base => SyncPlan::Diff { after: peer },
-            // The learner's last transaction is not in this history and belongs to an earlier epoch. A snapshot
-            // replaces it.
+            // The learner's last transaction belongs to an earlier epoch and is not in this history, so replace the
+            // learner's state with a snapshot.
             _ => SyncPlan::Snapshot,
         }
     }
@@ -199,7 +200,7 @@ impl RecentHistory {
     }
 }
 
-/// Transactions from the log on disk, older than those in memory.
+/// Transactions from the on-disk log that are older than those in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPart {
     /// The last transaction at or before the requested zxid.
@@ -224,8 +225,8 @@ impl LogPart {
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
     }
 
-    /// Chooses how to synchronize a learner whose history ends at zxid `peer`. Call this only if the leader's history
-    /// in memory directly follows the transactions in this part of the log.
+    /// Chooses how to synchronize a learner whose history ends at zxid `peer`. Call this only if the leader's in-memory
+    /// history picks up exactly where this part of the log ends.
     pub(crate) fn plan(&self, peer: Zxid) -> SyncPlan {
         let first_behind = self.entries.first().map(|entry| entry.zxid);
         if !self.is_whole() || self.before > peer || first_behind.is_none_or(|first| first <= peer) {
@@ -244,18 +245,18 @@ impl LogPart {
 pub(crate) enum SyncPlan {
     /// Send the transactions after `after`.
     Diff {
-        /// Last transaction of the learner.
+        /// The learner's last transaction.
         after: Zxid,
     },
-    /// Make the learner remove the transactions after `to`, and then send the transactions that it lacks.
+    /// Have the learner discard the transactions after `to`, then send it the ones it is missing.
     Truncate {
         /// Last transaction that the learner keeps.
         to: Zxid,
     },
     /// Send a snapshot.
     Snapshot,
-    /// Memory does not hold all the transactions that the learner needs. Read them from the log on disk. If that is
-    /// impossible, send a snapshot.
+    /// Some of the transactions the learner needs are no longer in memory. Read them from the on-disk log or, failing
+    /// that, send a snapshot.
     Older,
 }
 
@@ -281,8 +282,8 @@ mod tests {
         history
     }
 
-    /// The expected plans are those of a Java leader in epoch 3 with the history 0x200000001 to 0x200000011. The one
-    /// difference is that a Java leader also truncates across epochs.
+    /// The expected plans match those of a Java leader in epoch 3 whose history runs from 0x200000001 to 0x200000011,
+    /// except that a Java leader also truncates across epochs.
     #[test]
     fn the_plans_are_those_of_the_reference() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();
@@ -328,7 +329,7 @@ mod tests {
                 assert_eq!(history.plan(*peer, LOGGED_ALL), *expected, "{peer} of {history:?}");
             }
         };
-        // A history without transactions in memory, for example after a start from a snapshot.
+        // A history with no in-memory transactions, for example after starting from a snapshot.
         check(
             &history(zxid(2, 5), &[]),
             &[
@@ -366,8 +367,8 @@ mod tests {
         );
     }
 
-    /// If a Java learner is asked to truncate its log to a transaction that the log lacks, an uncommitted transaction
-    /// remains.
+    /// If a Java learner is told to truncate to a transaction that is not in its log, an uncommitted transaction is
+    /// left behind.
     #[test]
     fn no_log_is_truncated_to_a_zxid_that_it_may_lack() {
         for last in [zxid(0, 0), zxid(1, 0), zxid(1, 7)] {

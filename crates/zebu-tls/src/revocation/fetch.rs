@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::LIST_BYTES_MAX;
 
-/// Answer of a distribution point.
+/// Response from a CRL distribution point.
 pub(super) enum Answer {
     /// The list has not changed since the last download.
     Unchanged,
@@ -29,7 +29,7 @@ const STATUS_BYTES_MAX: usize = 64 << 10;
 /// Downloads a revocation list. If `last_modified` is set, the server sends the list only if it has changed since that
 /// date. On failure, returns the reason.
 ///
-/// Does not follow redirects. The caller has to set a time limit.
+/// Does not follow redirects. The caller must enforce a timeout.
 pub(super) async fn get(url: &str, last_modified: Option<&str>) -> Result<Answer, String> {
     let mut request = Request::get("/");
     if let Some(date) = last_modified {
@@ -52,7 +52,7 @@ pub(super) async fn get(url: &str, last_modified: Option<&str>) -> Result<Answer
 
 /// Sends a request to an OCSP responder, and returns its response or the reason for the failure.
 ///
-/// Does not follow redirects. The caller has to set a time limit.
+/// Does not follow redirects. The caller must enforce a timeout.
 pub(super) async fn ask(url: &str, question: Bytes) -> Result<Bytes, String> {
     let request = Request::post("/").header(CONTENT_TYPE, "application/ocsp-request");
     let answer = exchange(url, request, question, STATUS_BYTES_MAX).await?;

@@ -26,13 +26,13 @@ pub(crate) use rsa_sha1::{RSA_SHA_1, is_signed_with_sha_1};
 use self::status::Signed;
 use crate::TlsError;
 
-/// Maximum size of a revocation list, or of a file with several lists.
+/// Maximum size of a revocation list, or of a file containing several.
 const LIST_BYTES_MAX: u64 = 64 << 20;
 
 /// The source of revocation lists.
 #[derive(Debug)]
 pub(crate) enum Revocation {
-    /// A file, which the settings name.
+    /// A file specified in the settings.
     File(Vec<Arc<List>>),
     /// Distribution points.
     Points(Arc<Points>),
@@ -54,7 +54,7 @@ impl Revocation {
 #[derive(Debug)]
 pub(crate) struct List {
     pub(crate) content: CertRevocationList<'static>,
-    /// Time at which the authority issued the list, in seconds since 1970.
+    /// When the CA issued the list, in seconds since the Unix epoch.
     issued: i64,
 }
 
@@ -76,8 +76,8 @@ impl List {
         Ok(lists.into_iter().map(Arc::new).collect())
     }
 
-    /// Parses several revocation lists in PEM format, or a single one in DER format. If a list names one of
-    /// `authorities` as its issuer, it must be signed by an authority of that name. On failure, returns the reason.
+    /// Parses one or more PEM revocation lists, or a single DER one. A list that names one of `authorities` as its
+    /// issuer must be signed by a CA with that name. On failure, returns the reason.
     fn parse(bytes: &[u8], authorities: &[CertificateDer<'_>]) -> Result<Vec<Self>, String> {
         const SEQUENCE: u8 = 0x30;
         if bytes.first() == Some(&SEQUENCE) {
@@ -110,7 +110,7 @@ impl List {
         };
         let mut issuers = authorities.iter().filter(has_name).peekable();
         if issuers.peek().is_some() {
-            // A list has the same structure as a signed OCSP response.
+            // A revocation list has the same structure as a signed OCSP response.
             let signed = Signed::from_der(der).map_err(|_| "it is not a revocation list")?;
             let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
             if !signed.has_accepted_algorithm(&algorithms) {
@@ -129,8 +129,8 @@ impl List {
     }
 }
 
-/// Runs a future to completion in a new thread. The caller's thread may already run an async runtime, and a thread
-/// cannot run two.
+/// Runs a future to completion on a new thread. The calling thread may already be running an async runtime, and
+/// runtimes cannot be nested.
 pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> io::Result<T> {
     let run = || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -1,7 +1,7 @@
 //! Distribution points: the URLs in certificates from which revocation lists can be downloaded.
 //!
-//! Handshakes never wait for a download. Distribution points named in our own certificates or in those of trusted
-//! authorities are known at startup. If a peer's certificate names a new one, the peer is refused until that list has
+//! Handshakes never wait for a download. Distribution points named in our own certificates or in trusted CA
+//! certificates are known at startup. If a peer's certificate names a new one, the peer is refused until that list has
 //! been downloaded.
 
 use std::collections::BTreeMap;
@@ -24,33 +24,33 @@ use crate::plain_form;
 const POINTS_MAX: usize = 32;
 /// Maximum number of authorities remembered for verifying the signatures on downloaded lists.
 const AUTHORITIES_MAX: usize = 1024;
-/// Maximum length of an address.
+/// Maximum URL length.
 const URL_BYTES_MAX: usize = 2048;
-/// Time between two downloads of a list.
+/// Interval between downloads of a revocation list.
 const REFRESH: Duration = Duration::from_secs(5 * 60);
 /// Delay before a failed download is retried.
 const RETRY: Duration = Duration::from_secs(30);
-/// Time limit for a download.
+/// Download timeout.
 const DOWNLOAD_MAX: Duration = Duration::from_secs(15);
-/// Time limit for the initial download of all revocation lists. Server startup waits for this download.
+/// Timeout for the initial download of all revocation lists, which blocks server startup.
 const FIRST_MAX: Duration = Duration::from_secs(5);
 
-/// All known distribution points, by address.
+/// All known distribution points, keyed by URL.
 #[derive(Debug, Default)]
 pub(crate) struct Points {
     known: Mutex<BTreeMap<String, Point>>,
-    /// Trusted authorities, which sign the lists.
+    /// Trusted CAs that sign the revocation lists.
     authorities: Mutex<Vec<CertificateDer<'static>>>,
     added: Notify,
 }
 
 #[derive(Debug)]
 struct Point {
-    /// The last list that was downloaded. It stays in use until it expires, even if later downloads fail.
+    /// The most recently downloaded list. It stays in use until it expires, even if later downloads fail.
     list: Option<Arc<List>>,
     /// `Last-Modified` date of the last downloaded list, exactly as the web server sent it.
     last_modified: Option<String>,
-    /// Time of the next download.
+    /// When the next download is due.
     due: Instant,
     /// Whether the last download failed. If so, a warning has already been logged.
     is_failing: bool,
@@ -104,7 +104,7 @@ impl Points {
         known.values().filter_map(|point| point.list.clone()).collect()
     }
 
-    /// Waits until a new point is known.
+    /// Waits until a new distribution point is added.
     pub(crate) async fn added(&self) {
         self.added.notified().await;
     }
@@ -121,7 +121,7 @@ impl Points {
         }
     }
 
-    /// Downloads all lists that are due.
+    /// Downloads all revocation lists that are due for a refresh.
     pub(crate) async fn refresh(&self) {
         let now = Instant::now();
         let mut downloads = JoinSet::new();

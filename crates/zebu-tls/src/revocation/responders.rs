@@ -27,9 +27,9 @@ const CERTIFICATES_MAX: usize = 10_000;
 const REFRESH: Duration = Duration::from_secs(60);
 /// Delay before a failed request is retried, if there is no usable cached response.
 const RETRY: Duration = Duration::from_secs(5);
-/// Time limit for a response. TLS handshakes wait for the response, so their timeout must be longer.
+/// Timeout for an OCSP response. TLS handshakes wait for the response, so their timeout must be longer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// `id-ad-ocsp`: marks the address of an OCSP responder in a certificate.
+/// `id-ad-ocsp`: identifies the OCSP responder URL in a certificate.
 const OCSP: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1");
 
 /// Reason for refusing a certificate, worded for the log.
@@ -49,8 +49,8 @@ pub(crate) struct Responders {
 
 #[derive(Debug, Default)]
 struct Statuses {
-    /// Recently used statuses. Once this map contains half of [`CERTIFICATES_MAX`], it replaces `earlier`, and a new
-    /// map is started.
+    /// Recently used statuses. When this map reaches half of [`CERTIFICATES_MAX`], it replaces `earlier` and a new map
+    /// is started.
     recent: HashMap<Question, Arc<Known>>,
     earlier: HashMap<Question, Arc<Known>>,
 }
@@ -68,11 +68,11 @@ type Known = tokio::sync::Mutex<Memory>;
 
 #[derive(Debug, Default)]
 struct Memory {
-    /// The last valid answer.
+    /// The last valid response.
     status: Option<Status>,
-    /// Why the last request has failed.
+    /// Why the last request failed.
     failure: String,
-    /// Time of the next request; `None` before the first one.
+    /// When the next request is due; `None` before the first request.
     due: Option<Instant>,
 }
 
@@ -161,7 +161,7 @@ impl Responders {
 }
 
 impl Memory {
-    /// `now` is the time since 1970.
+    /// `now` is the time since the Unix epoch.
     fn receive(&mut self, answer: Result<Status, String>, now: Duration) {
         match answer {
             Ok(status) => {
@@ -187,7 +187,7 @@ impl Memory {
     }
 }
 
-/// Returns the first HTTP URL of an OCSP responder in a certificate.
+/// Returns the first OCSP responder URL in a certificate that uses HTTP.
 fn responder(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let mut services = certificate.extensions().iter().flat_map(|extension| {
@@ -198,7 +198,7 @@ fn responder(certificate: &CertificateDer<'_>) -> Option<String> {
         services.iter()
     });
     services.find_map(|service| match service.access_location {
-        // The address is logged, so it must not contain control characters.
+        // The URL is logged, so it must not contain control characters.
         GeneralName::URI(url) if service.access_method.as_bytes() == OCSP.as_bytes() => {
             (is_for_http(url) && url.bytes().all(|byte| byte.is_ascii_graphic())).then(|| url.to_owned())
         }

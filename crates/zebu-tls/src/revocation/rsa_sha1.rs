@@ -59,7 +59,7 @@ mod tests {
         block.unwrap().into_contents().into()
     }
 
-    /// Returns the status in an OCSP response about the certificate `good`.
+    /// Returns the status that an OCSP response reports for the test certificate `good.pem`.
     fn read(answer: &[u8], authority: &CertificateDer<'_>) -> Result<Standing, String> {
         let good = certificate(include_str!("../../testdata/sha-1/good.pem"));
         let id = CertificateId::new(&good, authority).unwrap();

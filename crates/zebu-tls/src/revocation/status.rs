@@ -1,4 +1,4 @@
-//! Messages of the Online Certificate Status Protocol (OCSP, RFC 6960), and the rules for trusting a response.
+//! Online Certificate Status Protocol (OCSP, RFC 6960) messages, and the rules for trusting a response.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::rsa_sha1::RSA_SHA_1;
 /// Maximum tolerated clock skew between this machine and a responder. Source: `MAX_CLOCK_SKEW` in the JDK's
 /// `OCSPResponse`.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(15 * 60);
-/// A response may contain certificates for verifying its signature. At most this many of them are tried.
+/// Maximum number of certificates embedded in a response to try when verifying its signature.
 const SIGNERS_MAX: usize = 8;
 /// `AlgorithmIdentifier` of SHA-1. All responders accept requests that identify an issuer by SHA-1 hashes.
 const SHA_1: &[u8] = &[0x30, 9, 6, 5, 0x2b, 0x0e, 3, 2, 0x1a, 5, 0];
@@ -153,7 +153,7 @@ pub(super) enum Standing {
     Unknown,
 }
 
-/// The status of a certificate, signed on behalf of its authority.
+/// A certificate's status, signed on behalf of its CA.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     pub(super) standing: Standing,
@@ -205,7 +205,7 @@ impl Status {
         }
     }
 
-    /// `now` is the time since 1970.
+    /// `now` is the time since the Unix epoch.
     pub(super) fn has_expired(&self, now: Duration) -> bool {
         now > self.expires + CLOCK_DIFFERENCE_MAX
     }

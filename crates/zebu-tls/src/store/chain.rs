@@ -1,4 +1,4 @@
-//! Chooses a private key from a store, and the certificates that belong to it.
+//! Selects a private key and its certificate chain from a key store.
 
 use std::time::SystemTime;
 
@@ -115,7 +115,7 @@ fn is_valid(validity: Validity, now: SystemTime) -> bool {
     matches!(validity.at(now), Lifetime::Valid | Lifetime::EndsSoon { .. })
 }
 
-/// Returns the indexes of the certificates in a chain: the certificate `leaf`, its issuer's certificate, and so on.
+/// Returns the certificate indexes that make up a chain: `leaf`, then its issuer, and so on.
 fn chain(leaf: usize, certificates: &[X509Certificate<'_>]) -> Vec<usize> {
     let mut chain = vec![leaf];
     let mut last = leaf;

@@ -2,7 +2,7 @@
 
 use x509_parser::asn1_rs::{Length, ToDer as _};
 
-/// Tag of an octet string.
+/// ASN.1 tag for an octet string.
 pub(super) const OCTETS: u8 = 0x04;
 /// Tag of the context-specific element `[0]`.
 pub(super) const FIELD_0: u8 = 0xa0;

@@ -1,4 +1,4 @@
-//! Errors of key stores and trust stores.
+//! Key store and trust store errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,7 @@ pub enum Problem {
     /// The file cannot be read.
     #[error("the file cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// The file has no content.
+    /// The file is empty.
     #[error("the file is empty")]
     Empty,
     /// The file is larger than [`super::FILE_BYTES_MAX`].
@@ -51,13 +51,13 @@ pub enum Problem {
         "key `{0}` has another password than the store. Give both the same one: `keytool -keypasswd -alias {0} -keystore FILE`"
     )]
     KeyPassword(String),
-    /// The end of the file is missing.
+    /// The file is truncated.
     #[error("the file is incomplete: its end is missing. Copy it again")]
     Truncated,
-    /// The content breaks the rules of its format.
+    /// The file's contents are malformed.
     #[error("damaged file: {0}")]
     Damaged(&'static str),
-    /// The content is not a key store of a known format.
+    /// The file is not in any known key store format.
     #[error("the file is not a key store in {0} format. Supported formats are PKCS12, JKS and PEM")]
     NotAStore(&'static str),
     /// The file's format, or a feature that the file uses, is known but not supported.
@@ -68,18 +68,18 @@ pub enum Problem {
         /// A command that converts the file to a supported format.
         remedy: &'static str,
     },
-    /// A key store has no private key.
+    /// The key store contains no private key.
     #[error("the store has no private key. Put the server's key and its certificates into this file")]
     NoKey,
     /// The key store contains a private key, but no certificate.
     #[error("the store has a private key, but no certificate. Put the server's certificate into this file too")]
     NoCertificate,
-    /// No certificate in the store belongs to the private key.
+    /// No certificate in the store matches the private key.
     #[error(
         "no certificate in the store belongs to private key `{0}`. Replace the key or the certificate by the one that was made with it"
     )]
     NotTogether(String),
-    /// TLS does not support the algorithm or the size of the private key.
+    /// TLS does not support the private key's algorithm or size.
     #[error(
         "private key `{0}` is damaged, or of a kind that TLS cannot use. Use RSA with 2048 to 8192 bits, an elliptic curve (P-256, P-384, P-521), or Ed25519"
     )]

@@ -79,7 +79,7 @@ fn utf16(password: &Secret) -> Vec<u8> {
     password.reveal().encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// The bytes that have not been read.
+/// The remaining unread bytes.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -23,7 +23,7 @@ pub use self::error::{Problem, StoreError};
 use crate::settings::{Password, StoreFile, StoreFormat};
 use crate::validity::Validity;
 
-/// Maximum size of a key store or trust store, in bytes. The certificates of all public authorities need only 250 KiB.
+/// Maximum size of a key store or trust store, in bytes. All public CA certificates together take up only 250 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// A private key with its certificates. `Debug` hides the key.
@@ -35,9 +35,9 @@ pub struct KeyMaterial {
     pub chain: Vec<CertificateDer<'static>>,
     /// Validity period of the key's certificate.
     pub validity: Validity,
-    /// Name of the key in its store.
+    /// The key's name in the store.
     pub name: String,
-    /// Names of other private keys in the store, which are not used.
+    /// Names of the store's other, unused private keys.
     pub unused: Vec<String>,
     /// Whether a password is configured even though the key is in an unencrypted PEM file.
     pub has_unused_password: bool,
@@ -91,7 +91,7 @@ impl StoreFile {
         }
     }
 
-    /// Returns the format that the user probably expects, based on the settings or else on the file name.
+    /// Returns the format the user probably expects, based on the settings or, failing that, the file name.
     fn expected_format(&self) -> &'static str {
         let extension = self.path.extension().unwrap_or_default().to_ascii_lowercase();
         match (self.format, extension.to_str()) {
@@ -149,13 +149,13 @@ struct SealedKey {
 enum KeyForm {
     /// A key with no encryption of its own. The store's password has already been checked.
     Plain(PrivateKeyDer<'static>),
-    /// A PEM key without encryption.
+    /// An unencrypted PEM key.
     PlainPem(PrivateKeyDer<'static>),
     /// `EncryptedPrivateKeyInfo` (RFC 5958), encrypted with a PKCS #5 or PKCS #12 algorithm.
     Pkcs8(Vec<u8>),
-    /// `EncryptedPrivateKeyInfo` with the proprietary algorithm of JKS files.
+    /// `EncryptedPrivateKeyInfo`, encrypted with the proprietary JKS algorithm.
     Jks(Vec<u8>),
-    /// An encrypted PEM key in OpenSSL's traditional format, which is older than PKCS #8.
+    /// An encrypted PEM key in OpenSSL's traditional format, which predates PKCS #8.
     OldPem,
     /// A PEM key of a kind that TLS cannot use.
     OtherPem,
@@ -206,7 +206,7 @@ fn authorities(contents: Contents) -> Result<Vec<CertificateDer<'static>>, Probl
     Ok(authorities)
 }
 
-/// Type of a file, detected from its first bytes.
+/// File type, detected from the first few bytes.
 enum Kind {
     Jks,
     Jceks,

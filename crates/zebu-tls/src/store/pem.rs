@@ -6,7 +6,7 @@ use x509_parser::asn1_rs::{Any, FromDer};
 use super::{Certificate, Contents, KeyForm, Problem, SealedKey};
 
 const BEGIN: &[u8] = b"-----BEGIN ";
-/// Header of keys in OpenSSL's traditional encrypted format, which is older than PKCS #8.
+/// Header that marks a key in OpenSSL's traditional encrypted format, which predates PKCS #8.
 const OLD_ENCRYPTION: &[u8] = b"Proc-Type:";
 
 pub(super) fn is_pem(bytes: &[u8]) -> bool {

@@ -73,7 +73,7 @@ fn problem(error: &Error, password: &Secret) -> Problem {
     match error {
         // The library reports an unsupported algorithm only in the text of this error.
         Error::Pkcs5Error(text) if text.contains("unsupported") => UNSUPPORTED,
-        // In a file without a checksum, a wrong password is noticed only because the decrypted content is invalid.
+        // If the file has no checksum, the only sign of a wrong password is that the decrypted content is invalid.
         Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) | Error::InvalidPrivateKey => {
             if password.is_empty() {
                 Problem::PasswordMissing

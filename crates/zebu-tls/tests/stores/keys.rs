@@ -15,7 +15,7 @@ fn chain(name: &str, password: &str) -> Vec<String> {
     }
 }
 
-/// Tries to load a key that must be refused. Returns the error message without the path of the file.
+/// Tries to load a key that should be refused. Returns the error message without the file path.
 fn refusal(store: &StoreFile) -> String {
     let error = store.load_key().unwrap_err();
     assert!(error.to_string().starts_with(&format!("{}: ", error.path.display())));

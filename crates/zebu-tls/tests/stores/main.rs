@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use zebu_tls::{Password, StoreFile};
 
-/// Password of all stores.
+/// Password for all test stores.
 const PASSWORD: &str = "changeit";
 
 fn path(name: &str) -> PathBuf {

@@ -1,4 +1,4 @@
-//! Tests reading the certificates of authorities.
+//! Tests reading CA certificates.
 
 use std::fs;
 

@@ -53,7 +53,7 @@ pub(super) fn is_distinguished_name(name: &str) -> bool {
             return false;
         }
         match after_value(value.trim_start_matches([' ', '\n'])) {
-            // Another attribute must follow a separator.
+            // A separator must be followed by another attribute.
             None | Some(Some("")) => return false,
             Some(next) => rest = next.unwrap_or_default(),
         }

@@ -10,11 +10,11 @@ use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Tree, digest, quota};
 
 impl Pending {
-    /// Returns one transaction that makes all `changes`, without checking permissions or quotas. Versions are written
-    /// as given. A create raises the parent's child counter to the given value, and always by at least 1.
+    /// Returns a single transaction that makes all `changes`, without checking permissions or quotas. Versions are
+    /// written as given. A create raises the parent's child counter to the given value, but always by at least 1.
     ///
-    /// Changes that are no longer possible are left out, for example because a node has expired in the meantime. If no
-    /// change is left, returns `None` and does not use the zxid.
+    /// Skips changes that are no longer possible, for example because a node has since expired. If none remain, returns
+    /// `None` without using the zxid.
     ///
     /// # Panics
     /// If an ACL change is combined with other changes, because Java servers do not accept ACL changes inside a multi.

@@ -62,7 +62,7 @@ impl Pending {
         self.with_descendants(tree, paths)
     }
 
-    /// Adds everything below the nodes at `paths`.
+    /// Extends `paths` with all their descendants.
     ///
     /// An ephemeral node can have children if it was created as a different node type under different server settings.
     /// The transaction must list the children too: Java servers delete only the listed nodes, and would keep the

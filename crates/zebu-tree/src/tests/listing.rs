@@ -1,4 +1,4 @@
-//! Tests for long lists of children that are read while the tree changes.
+//! Tests reading long child lists while the tree changes.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
@@ -25,8 +25,7 @@ fn names(listing: &Listing) -> BTreeSet<String> {
     names
 }
 
-/// After each portion of the list is read, nodes are created and deleted, some of them in pages that have already been
-/// read.
+/// Nodes are created and deleted after each batch is read, some of them in pages that have already been read.
 #[test]
 fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     let mut bench = Bench::new(Settings::default());
@@ -93,7 +92,7 @@ fn long_list_does_not_count_as_data_of_the_tree() {
     assert_eq!((measured.of_tree, measured.others), (0, listing.bytes()));
 }
 
-/// A list of children can be read completely even if it changes faster than it is read.
+/// Reading a child list finishes even if the list changes faster than it is read.
 #[test]
 fn list_is_completed_under_constant_changes() {
     let mut bench = Bench::new(Settings::default());

@@ -34,7 +34,7 @@ impl Bench {
         }
     }
 
-    /// Context of the next request, which comes from session 7.
+    /// Context for the next request, which comes from session 7.
     fn context(&mut self) -> RequestContext<'static> {
         self.zxid = self.zxid.next();
         RequestContext {

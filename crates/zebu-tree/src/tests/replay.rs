@@ -63,9 +63,9 @@ fn quota_of_a_missing_path_starts_at_zero() {
     assert_eq!(usage(&bench.tree, "/q"), (1, 4));
 }
 
-/// When a `zookeeper_limits` node whose path begins with `/zookeeper` is deleted, Java ZooKeeper cuts off the first 16
-/// characters of the parent's path, which is the length of `/zookeeper/quota`. It then removes the quota on the
-/// remaining path, even if the deleted node did not belong to that quota.
+/// When a `zookeeper_limits` node whose path begins with `/zookeeper` is deleted, Java ZooKeeper strips the first 16
+/// characters (the length of `/zookeeper/quota`) from the parent's path. It then removes the quota on the remaining
+/// path, even if the deleted node did not belong to that quota.
 #[test]
 fn only_deleting_limits_below_quota_ends_a_quota() {
     let mut bench = Bench::new(Settings::default());

@@ -223,7 +223,7 @@ fn counter_of_children_stays_at_its_maximum() {
     create_txn.parent_cversion = i32::MAX;
     bench.tree.apply(&record, &mut ());
     bench.pending = Pending::new(&bench.tree);
-    // The first create succeeds, because the name with the maximum counter is still free. The second create gets the
+    // The first create succeeds, because the name with the maximum sequence number is still free. The second gets the
     // same name, so it fails.
     let last = bench.prepare(&create("/p/n", CreateMode::PersistentSequential));
     let next = bench.prepare(&create("/p/n", CreateMode::PersistentSequential));
@@ -258,8 +258,8 @@ fn reconfiguration_is_refused_by_the_tree() {
     assert_eq!(bench.run(&request), error(ErrorCode::Unimplemented));
 }
 
-/// If a createTTL request has the flags of another kind of node and a time to live of −1, Java ZooKeeper accepts it,
-/// but then fails to apply the transaction.
+/// If a createTTL request has the flags for a different node type and a TTL of −1, Java ZooKeeper accepts it but then
+/// fails to apply the transaction.
 #[test]
 fn only_ttl_nodes_get_a_time_to_live() {
     for mode in [
@@ -396,8 +396,7 @@ fn flags_determine_the_kind_of_node_inside_a_multi() {
     }
 }
 
-/// Java's `EphemeralType.TTL` reads two formats, but always writes the same one. In both formats, the time to live is
-/// in the low 40 bits.
+/// Java's `EphemeralType.TTL` reads two formats but writes only one. In both, the TTL is in the low 40 bits.
 #[test]
 fn times_to_live_are_written_in_one_form() {
     let rules = OwnerRules {

@@ -6,7 +6,7 @@ use zebu_proto::StatPersisted;
 
 use super::*;
 
-/// A parent and its child are created and deleted again and again, as applications do for locks, tasks and elections.
+/// A parent and its child are repeatedly created and deleted, as happens with locks, tasks and elections.
 #[test]
 fn slots_of_deleted_nodes_are_reused() {
     let mut bench = Bench::new(Settings::default());
@@ -27,7 +27,7 @@ fn descendants_counted_by_slot_match_a_walk() {
     let mut bench = Bench::new(Settings::default());
     let mut paths = alloc::vec![String::new()];
     for number in 0..3000_usize {
-        // Some nodes are deep, others are siblings. Together they need more than one chunk of slots.
+        // Mix deeply nested nodes with siblings. Together they need more than one chunk of slots.
         let parent = &paths[(number * 7919) % paths.len()];
         let path = alloc::format!("{parent}/{number}");
         bench.run(&create(&path, CreateMode::Persistent));

@@ -1,4 +1,4 @@
-//! Runs the tree and its twin side by side.
+//! Runs the tree side by side with its twin, a simple reference implementation.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use crate::random::{self, QuotaNodes, Random, each_seed};
 use crate::state::Event;
 use crate::twin::Twin;
 
-/// Events in the order of their arrival.
+/// Events in arrival order.
 #[derive(Default)]
 struct Events(Vec<Event>);
 
@@ -23,12 +23,12 @@ impl Changes for Events {
     }
 }
 
-/// A leader's tree and its twin.
+/// A leader's tree, paired with the reference implementation (its twin).
 pub(crate) struct Pair {
     pub(crate) tree: Tree,
     pending: Pending,
     pub(crate) twin: Twin,
-    /// Transactions that are prepared but not applied yet, with the tree digests that the second implementation
+    /// Transactions that are prepared but not yet applied, with the tree digests that the reference implementation
     /// expects.
     in_flight: VecDeque<(TxnRecord, u64)>,
     pub(crate) zxid: Zxid,
@@ -160,8 +160,7 @@ impl Pair {
         let expected: (Outcome, Vec<Event>) = self.twin.applied.apply(&record);
         assert_eq!(outcome, expected.0, "{record:?}");
         if matches!(record.txn, Txn::CloseSession { .. }) {
-            // The ephemeral nodes of a session are deleted in no particular order, so sort the events before comparing
-            // them.
+            // A session's ephemeral nodes are deleted in no particular order, so sort the events before comparing them.
             let key = |event: &Event| event.1.clone();
             events.0.sort_by_key(key);
             let mut expected = expected.1;

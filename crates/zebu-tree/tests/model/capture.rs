@@ -12,7 +12,7 @@ use crate::agree::Pair;
 use crate::dump::Dump;
 use crate::random::{self, QuotaNodes, each_seed};
 
-/// A snapshot that is being read, the bytes read so far, and the state that the snapshot must contain.
+/// A snapshot in progress: the bytes read so far and the state it is expected to contain.
 struct Reading {
     capture: Capture,
     bytes: Vec<u8>,

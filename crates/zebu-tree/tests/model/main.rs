@@ -1,4 +1,4 @@
-//! Compares the tree with a second implementation, which is slow and simple, on random sequences of requests.
+//! Checks the tree against a slow, simple reference implementation, using random request sequences.
 //!
 //! * [`agree`]: the tree produces the same transactions, results, events and states as the [`twin`], with any number of
 //!   transactions in flight.

@@ -21,7 +21,7 @@ pub(crate) fn each_seed(runs: u64, test: impl Fn(&mut Random)) {
     }
 }
 
-/// The random number generator SplitMix64.
+/// A SplitMix64 random number generator.
 pub(crate) struct Random(u64);
 
 impl Random {
@@ -80,7 +80,7 @@ pub(crate) enum QuotaNodes {
     Free,
 }
 
-/// Requests that create the node `limited`, and the three nodes that define a quota on it.
+/// Returns requests that create the node `limited` and the three nodes that define its quota.
 pub(crate) fn quota(limited: &str) -> [Request<'static>; 4] {
     let node = |path: String, data| {
         Request::Create(CreateRequest {
@@ -145,7 +145,7 @@ pub(crate) fn path(random: &mut Random, quotas: QuotaNodes) -> String {
         }
     }
     if quotas == QuotaNodes::Free && random.one_in(4) {
-        // Replace the path with the path of a quota node, or of an ancestor of a quota node.
+        // Turn the path into that of a quota node or one of its ancestors.
         path.insert_str(0, "/zookeeper/quota");
         match random.below(3) {
             0 => path.push_str("/zookeeper_limits"),
@@ -199,7 +199,7 @@ fn acl(random: &mut Random) -> RequestedAcl {
     RequestedAcl::List(AclList::new(entries))
 }
 
-/// Random identities of a client.
+/// Returns random client identities.
 pub(crate) fn ids(random: &mut Random) -> Vec<Id> {
     let mut ids = vec![Id::new("ip", random.pick(&["10.0.0.1", "10.0.0.2"]))];
     for (scheme, id, chance) in [("digest", "bob:h", 2), ("digest", "eve:h", 3), ("super", "", 8)] {

@@ -23,7 +23,7 @@ fn apply(tree: &mut Tree, records: &[TxnRecord]) {
     }
 }
 
-/// Returns the number of ACLs in the ACL table of a snapshot.
+/// Returns the number of entries in a snapshot's ACL table.
 fn acls(tree: &mut Tree) -> i32 {
     let capture = tree.begin_capture();
     let mut head = Vec::new();

@@ -70,7 +70,7 @@ impl Server {
         }
     }
 
-    /// Restores the tree of a snapshot. `random` decides how many transactions are in flight. Returns the result of the
+    /// Restores a snapshot's tree. `random` decides how many transactions are in flight. Returns the result of the
     /// first comparison.
     fn restore(&mut self, wanted: Tree, random: &mut Random) -> Difference {
         let mut restoration = Restoration::new(wanted).unwrap();
@@ -222,7 +222,7 @@ fn create(path: &str, mode: CreateMode, ttl_ms: i64) -> Request<'_> {
     })
 }
 
-/// A tree with a queue to which ten nodes were added and then all deleted.
+/// Returns a tree with a queue that has had ten nodes added and then deleted.
 fn with_used_queue(settings: Settings) -> Tree {
     let mut server = Server::new(Tree::new(settings));
     server.run(&create("/queue", CreateMode::Persistent, -1));

@@ -1,4 +1,4 @@
-//! The state of the second implementation, and how transactions change it.
+//! The reference implementation's state, and how transactions change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ pub(crate) struct Node {
     pub(crate) stat: StatPersisted,
 }
 
-/// An event: kind, path, the node's ACL, the parent's ACL.
+/// An event, as a tuple of kind, path, node ACL and parent ACL.
 pub(crate) type Event = (Change, String, Vec<Acl>, Option<Vec<Acl>>);
 
 #[derive(Clone)]
@@ -302,7 +302,7 @@ impl State {
         }
     }
 
-    /// Returns the sum of the digests of all nodes that the tree digest includes.
+    /// Returns the sum of the digests of all nodes covered by the tree digest.
     pub(crate) fn digest(&self) -> u64 {
         if !self.settings.digest {
             return 0;

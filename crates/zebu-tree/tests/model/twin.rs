@@ -1,4 +1,4 @@
-//! A second, deliberately simple implementation of the tree: a map from paths to nodes, without caches.
+//! A deliberately simple reference implementation of the tree: a map from paths to nodes, with no caches.
 //!
 //! It also keeps a second copy of the state, with all transactions in flight applied.
 
@@ -9,7 +9,7 @@ use zebu_tree::{RequestContext, Settings};
 
 use crate::state::{Node, State, pairs, parent_of, text};
 
-/// The two states of a leader: after all applied transactions, and after all prepared transactions.
+/// A leader's two states: one after all applied transactions, and one after all prepared transactions.
 pub(crate) struct Twin {
     pub(crate) applied: State,
     pub(crate) decided: State,
@@ -413,7 +413,7 @@ fn ends_java(path: &str) -> bool {
         || is_limits && path.starts_with("/zookeeper/quota/zookeeper_limits")
 }
 
-/// Returns the data to store. Data for quota nodes is converted to its normal form.
+/// Returns the data to store, normalizing it for quota nodes.
 fn stored(path: &str, data: Option<&[u8]>) -> Value {
     let is_quota = path.ends_with("/zookeeper_limits") || path.ends_with("/zookeeper_stats");
     if is_quota && path.starts_with("/zookeeper/quota/") {

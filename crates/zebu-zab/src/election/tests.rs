@@ -1,4 +1,4 @@
-//! Elections from the point of view of one server.
+//! Tests elections from a single server's point of view.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -44,7 +44,7 @@ const fn says(state: PeerState, vote: Vote, round: i64) -> Notification {
     }
 }
 
-/// Server 1, which is looking for a leader in round 1. Its last transaction is 50.
+/// Returns server 1, looking for a leader in round 1, with 50 as its last zxid.
 fn looking() -> Election {
     let mut election = Election::new(Sid(1), members(), ElectionTimes::default(), standing(50));
     let mut out = Vec::new();
@@ -209,7 +209,8 @@ fn answers_are_not_answered() {
     let following = says(PeerState::Following, vote(1, 50), 1);
     election.receive(Sid(9), &following, Millis(202), &mut out);
     assert_eq!(out, vec![], "a stranger that does not ask");
-    // Two servers that are looking for a leader may not know each other. They must not reply to each other endlessly.
+    // Two servers that are looking for a leader might not know about each other. They must not reply to each other
+    // endlessly.
     let asks = says(PeerState::Looking, vote(9, 50), 1);
     for _ in 0..3 {
         election.receive(Sid(9), &asks, Millis(203), &mut out);
@@ -311,7 +312,7 @@ fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second(
     }
 }
 
-/// The disk of server 3 is nearly full, so server 3 votes for server 1, which has the same history.
+/// Server 3's disk is nearly full, so it votes for server 1, which has the same history.
 #[test]
 fn server_that_yields_votes_for_any_other_server_with_its_history() {
     let yielding = Standing {

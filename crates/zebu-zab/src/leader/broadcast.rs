@@ -1,4 +1,4 @@
-//! Messages of learners, proposals and commits.
+//! Handles learner messages, proposals and commits.
 
 use super::*;
 
@@ -47,7 +47,7 @@ impl Leader {
     /// [`Leader::flushed`].
     ///
     /// # Panics
-    /// If this server is not an established leader, or if the zxid is not the next one.
+    /// If this server is not an established leader, or if the zxid is not the next in sequence.
     pub(crate) fn propose(&mut self, proposal: Proposal, now: Millis, out: &mut Effects) {
         assert!(self.phase == Phase::Broadcast, "only an established leader proposes");
         assert!(
@@ -56,7 +56,8 @@ impl Leader {
             proposal.zxid,
             self.last_proposed
         );
-        // Refuse the last value of the counter. The next zxid would overflow into an epoch that no server has accepted.
+        // Refuse the counter's maximum value, because the next zxid would overflow into an epoch that no server has
+        // accepted.
         assert!(
             proposal.zxid.counter() < u32::MAX,
             "{} is no transaction",
@@ -106,9 +107,9 @@ impl Leader {
             let Some(proposal) = self.outstanding.pop_front() else {
                 break;
             };
-            // A Java follower expects the replies to its requests in order, so answer the sync before committing later
-            // proposals. There is no need to wait for a ping: a quorum has just acknowledged a later proposal, which
-            // confirms that this server still leads.
+            // A Java follower expects replies in request order, so answer the sync before committing later proposals.
+            // There is no need to wait for a ping: a quorum has just acknowledged a later proposal, which confirms that
+            // this server is still the leader.
             while let Some(sync) = self.syncs.front().filter(|sync| sync.last_proposed < zxid) {
                 out.push(LeaderEffect::Synced(sync.id).into());
                 self.syncs.pop_front();
@@ -145,8 +146,8 @@ impl Leader {
 
     /// Sends the commits that were held back while a follower was being synchronized.
     ///
-    /// A follower cannot use commits before it is synchronized, and Java followers mishandle such early commits. If a
-    /// proposal sent before `NEWLEADER` is committed, versions 3.8 and 3.9 up to 3.9.2 fail, and write transactions
+    /// A follower cannot use commits until it is synchronized, and Java followers mishandle early commits. If a
+    /// proposal sent before `NEWLEADER` is committed, versions 3.8 and 3.9 up to 3.9.2 fail and write transactions
     /// twice and out of order (ZOOKEEPER-4394). All versions miss a new configuration unless it is the first pending
     /// proposal.
     pub(super) fn release_commits(&mut self, id: LearnerId, out: &mut Effects) {
@@ -179,7 +180,7 @@ impl Leader {
         false
     }
 
-    /// Handles the acknowledgement of a proposal, or of the history.
+    /// Handles a learner's acknowledgement of a proposal or of the leader's history.
     fn acked(&mut self, id: LearnerId, zxid: Zxid, now: Millis, out: &mut Effects) {
         let start = Zxid::epoch_start(self.epoch);
         let (phase, sync_ms, last_proposed) = (self.phase, self.times.sync_ms(), self.last_proposed);
@@ -233,7 +234,7 @@ impl Learner {
         };
     }
 
-    /// Requires the learner to answer within `syncLimit` from now on.
+    /// From now on, requires the learner to respond within `syncLimit`.
     pub(super) fn serves_from(&mut self, now: Millis, sync_ms: u64) {
         self.deadline = now.plus(sync_ms);
         // Reset the timeout for acknowledging proposals, because the learner could not acknowledge any while it was

@@ -1,9 +1,9 @@
-//! Discovery: a quorum of servers report their accepted epochs, and then accept a higher one.
+//! Discovery phase: a quorum of servers report their accepted epochs, then accept a higher one.
 
 use super::reconfiguration::RETIRED;
 use super::*;
 
-/// The last usable epoch. Zxids of later epochs are negative, and Java ZooKeeper orders them differently.
+/// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
 /// Highest epoch allowed in a configuration's version. Anything higher must be an operator error, such as a wrong
@@ -24,7 +24,7 @@ pub(super) fn first_epoch(accepted: Epoch, members: &Members) -> Epoch {
 }
 
 impl Leader {
-    /// Begins discovery. An ensemble of one server completes it immediately.
+    /// Begins discovery. In a single-server ensemble, it completes immediately.
     pub(crate) fn begin(&mut self, now: Millis, out: &mut Effects) {
         if self.phase == Phase::Discovery {
             self.discover(now, out);
@@ -73,8 +73,7 @@ impl Leader {
             return self.discover(now, out);
         }
         if accepted_epoch > self.epoch && self.members.is_voter(sid) && !self.ignores_later_epochs() {
-            // The voter has accepted the epoch of a later leader. Without another election, the voter cannot follow
-            // this leader.
+            // The voter has accepted a later leader's epoch, so it cannot follow this leader without another election.
             self.close(id, "the learner has accepted a later epoch", out);
             if self.may_win(sid) {
                 return;
@@ -108,8 +107,8 @@ impl Leader {
     /// Returns whether a voter's history may be from a later epoch than this leader's. Such a voter could win an
     /// election, and its history would then replace the transactions committed by this leader.
     ///
-    /// If a later leader exists, this leader loses its quorum anyway. Otherwise, the other servers were restored from a
-    /// backup or emptied, and only this voter still has the original data.
+    /// If a later leader exists, this leader will lose its quorum anyway. Otherwise, the other servers were wiped or
+    /// restored from a backup, and only this voter still has the original data.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -141,7 +140,7 @@ impl Leader {
         }
         self.enter(Phase::Promises, now);
         self.inform(out);
-        // Check immediately, because an ensemble of one server needs no promises from followers.
+        // Check immediately, because a single-server ensemble needs no promises from followers.
         self.check_promises(now, out);
     }
 
@@ -205,10 +204,10 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// A voter that could lead instead always forces this server to step down. Two kinds of server do not. A
-    /// zero-weight voter cannot lead, so the next election would have the same result. A server that votes only in an
-    /// uncommitted configuration may have transactions that can no longer be committed. Their longer histories matter
-    /// only if there is no quorum without such servers.
+    /// A voter that could lead instead always forces this server to step down, but two kinds of server do not. A
+    /// zero-weight voter cannot lead, so the next election would have the same result. A server that is a voter only in
+    /// an uncommitted configuration may have transactions that can no longer be committed. In both cases, the longer
+    /// history matters only if there is no quorum without these servers.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

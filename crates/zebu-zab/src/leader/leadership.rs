@@ -4,12 +4,12 @@ use super::reconfiguration::RETIRED;
 use super::*;
 
 impl Leader {
-    // End of the leadership.
+    // Stepping down.
 
     /// Hands over leadership. The leader stops as soon as all proposals are committed and every follower has them, or
-    /// after one tick at the latest. All followers then have the same history, and no client is left with an unknown
-    /// result. The followers see their connections close at the same time, so they start the next election together and
-    /// decide it in the first round.
+    /// after at most one tick. All followers then have the same history, and no client is left with an unknown result.
+    /// The followers see their connections close at the same time, so they start the next election together and decide
+    /// it in the first round.
     ///
     /// The driver should stop proposing transactions ([`Leader::is_handing_over`]). Any further proposals are committed
     /// if time permits. A leader also hands over automatically when its zxid counter is about to overflow.
@@ -61,16 +61,16 @@ impl Leader {
         self.answer_syncs(out);
     }
 
-    /// Begins a ping round if syncs are waiting for one and the previous round is complete. A ping round confirms the
-    /// leadership only for syncs that arrived before it began, so syncs that arrive during a round share the next one.
-    /// If each sync had its own ping, clients that only send syncs could overload all learners.
+    /// Begins a ping round if syncs are waiting for one and the previous round is complete. A round confirms leadership
+    /// only for syncs that arrived before it began, so syncs that arrive during a round share the next one. If each
+    /// sync had its own ping, clients that send nothing but syncs could overload all learners.
     fn ping_for_syncs(&mut self, out: &mut Effects) {
         if self.sync_round.is_some_and(|round| !self.has_answered(round)) {
             return;
         }
         self.sync_round = None;
         if self.syncs.back().is_some_and(|sync| sync.round > self.round) {
-            // Do not ping observers, because only followers can confirm that this server still leads.
+            // Do not ping observers, because only followers can confirm that this server is still the leader.
             self.ping(|learner| !learner.is_observer, out);
             self.sync_round = Some(self.round);
         }
@@ -121,8 +121,8 @@ impl Leader {
         }
     }
 
-    /// Checks time limits, and sends pings. Closes the connections of learners that have been silent for too long or
-    /// have not acknowledged a proposal in time.
+    /// Checks timeouts and sends pings. Disconnects learners that have been silent for too long or have not
+    /// acknowledged a proposal in time.
     pub(crate) fn tick(&mut self, now: Millis, out: &mut Effects) {
         match self.phase {
             Phase::Over => return,
@@ -174,8 +174,8 @@ impl Leader {
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
             // Also count followers that are still synchronizing, like Java's `Leader.lead`. While they follow this
-            // server, no other server can get a quorum. Resigning would disconnect the clients and restart the transfer
-            // of the tree. Failed followers eventually time out; until then, commits may be delayed.
+            // server, no other server can get a quorum. Resigning would disconnect the clients and restart the tree
+            // transfer. Failed followers eventually time out; until then, commits may be delayed.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);

@@ -32,7 +32,7 @@ pub struct LearnerId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncId(pub u64);
 
-/// Time limits of an ensemble.
+/// Ensemble timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Times {
     /// `tickTime`, milliseconds.
@@ -53,8 +53,8 @@ impl Times {
     }
 }
 
-/// An action of a leader. The driver may carry out each action immediately, in order. A follower that serves observers
-/// uses only `Send`, `SendSnapshot` and `Close`.
+/// An action requested by the leader. The driver may carry out each action immediately, in order. A follower that
+/// serves observers uses only `Send`, `SendSnapshot` and `Close`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LeaderEffect {
     /// Make `acceptedEpoch` durable, then call [`Peer::accepted_epoch_saved`](crate::Peer::accepted_epoch_saved).
@@ -68,7 +68,7 @@ pub enum LeaderEffect {
     SendSnapshot(LearnerId),
     /// Close a learner's connection, for the given reason.
     Close(LearnerId, &'static str),
-    /// The epoch is established. Serve clients.
+    /// The epoch is established. Start serving clients.
     Established(Epoch),
     /// All transactions up to this one are committed. Apply them.
     Commit(Zxid),
@@ -76,7 +76,7 @@ pub enum LeaderEffect {
     Synced(SyncId),
 }
 
-/// The progress of the leader.
+/// The leader's current phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     /// Waiting for a quorum of servers to report their accepted epochs.
@@ -94,7 +94,7 @@ enum Phase {
     Over,
 }
 
-/// The progress of a learner.
+/// How far a learner has progressed in joining the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Connected,
@@ -102,18 +102,18 @@ enum Stage {
     Known,
     /// The leader has sent the epoch.
     Informed,
-    /// The learner has accepted the epoch, and waits until the leader can synchronize it.
+    /// The learner has accepted the epoch and is waiting for the leader to synchronize it.
     Promised {
         last_zxid: Zxid,
-        /// Whether this acceptance counts towards a quorum. `false` if the learner had accepted the epoch before,
-        /// because it may have promised the epoch to another leader.
+        /// Whether this acceptance counts towards a quorum. `false` if the learner had already accepted the epoch,
+        /// because it may have promised that epoch to another leader.
         is_promise: bool,
     },
     /// The leader is sending the history.
     CatchingUp,
-    /// The leader has sent the history, and forwards new proposals.
+    /// The leader has sent its history and is forwarding new proposals.
     Syncing,
-    /// The learner has the history.
+    /// The learner has the leader's history.
     Synced,
 }
 
@@ -122,10 +122,10 @@ struct Learner {
     sid: Option<Sid>,
     is_observer: bool,
     stage: Stage,
-    /// The last transaction of this epoch that the learner has made durable.
+    /// The last transaction in this epoch that the learner has made durable.
     acked: Zxid,
     deadline: Millis,
-    /// The oldest and the newest unacknowledged proposal, each with the time at which it was sent.
+    /// The oldest and newest unacknowledged proposals, each with its send time.
     unacked: Option<[(Zxid, Millis); 2]>,
     /// Ping rounds that the learner has not answered, oldest first.
     pings: VecDeque<u64>,
@@ -150,7 +150,7 @@ impl Learner {
         self.stage == Stage::Synced
     }
 
-    /// Returns whether the learner has received the leader's epoch. It may still lack a part of the history.
+    /// Returns whether the learner has received the leader's epoch. It may still be missing part of the history.
     const fn follows(&self) -> bool {
         !matches!(self.stage, Stage::Connected | Stage::Known)
     }
@@ -161,11 +161,11 @@ impl Learner {
     }
 }
 
-/// A sync waiting for earlier proposals to commit, and for a quorum to confirm that this server still leads.
+/// A sync waiting for earlier proposals to commit, and for a quorum to confirm that this server is still the leader.
 #[derive(Debug)]
 struct PendingSync {
     id: SyncId,
-    /// Last proposal when the sync arrived.
+    /// The latest proposal at the time the sync arrived.
     last_proposed: Zxid,
     /// Number of the first ping round that begins after the sync arrived.
     round: u64,
@@ -182,7 +182,7 @@ pub struct OwnHistory {
     pub last_zxid: Zxid,
 }
 
-/// An elected server, before and after its epoch is established.
+/// The state of an elected leader, both before and after its epoch is established.
 #[derive(Debug)]
 pub struct Leader {
     me: Sid,
@@ -191,7 +191,7 @@ pub struct Leader {
     phase: Phase,
     phase_began: Millis,
     own: OwnHistory,
-    /// The epoch of this leader. It may still increase during the discovery phase.
+    /// This leader's epoch. It may still increase during the discovery phase.
     epoch: Epoch,
     history: RecentHistory,
     learners: BTreeMap<LearnerId, Learner>,
@@ -207,18 +207,18 @@ pub struct Leader {
     /// The ping round in progress for a sync. `None` once a quorum has answered it.
     sync_round: Option<u64>,
     syncs: VecDeque<PendingSync>,
-    /// Whether the driver reads the log on disk for learners.
+    /// Whether the driver reads the on-disk log for learners.
     reads_log: bool,
     log_reads: LogReads,
     sync_limits: SyncLimits,
-    /// Time at which this leader began to hand over its leadership. After that, it only finishes outstanding proposals.
+    /// When this leader began handing over leadership. From then on, it only finishes outstanding proposals.
     handing_over_since: Option<Millis>,
     /// Counter that increases whenever the configurations or the set of synchronized learners change.
     membership_number: u64,
     /// The proposed configuration, until it is committed.
     reconfig: Option<(Zxid, Arc<QuorumConfig>)>,
-    /// Whether the committed configuration names another leader. If so, this server commits nothing more. It stops once
-    /// its learners have disconnected, or after one tick at the latest.
+    /// Whether the committed configuration names another leader. If so, this server stops committing, and steps down
+    /// once its learners have disconnected or after at most one tick.
     is_retired: bool,
     /// Time of the first tick after the committed configuration named another leader.
     retired_since: Option<Millis>,
@@ -231,11 +231,11 @@ pub struct Leader {
     ahead: BTreeSet<Sid>,
     /// Voters that have supported another server since this one was elected.
     elsewhere: BTreeSet<Sid>,
-    /// Whether the oracle permits this server to decide alone in an ensemble with two voters.
+    /// Whether the oracle allows this server to decide alone in a two-voter ensemble.
     may_lead_alone: bool,
-    /// Whether this server was elected without the vote of the only other voter.
+    /// Whether this server was elected without the other voter's vote, in a two-voter ensemble.
     is_elected_alone: bool,
-    /// Value of the zxid counter at which this leader hands over its leadership.
+    /// Zxid counter value at which this leader hands over leadership.
     counter_end: u32,
     #[cfg(feature = "faults")]
     ignores_later_epochs: bool,
@@ -251,7 +251,7 @@ const COUNTER_END: u32 = 0xff00_0000;
 type Effects = Vec<RoleOutput<LeaderEffect>>;
 
 impl Leader {
-    /// Creates the leader role of a server that was elected. `history` must end with the server's last transaction.
+    /// Creates the leader role for a newly elected server. `history` must end with the server's last transaction.
     ///
     /// # Panics
     /// If `history` does not end with `own.last_zxid`.
@@ -330,8 +330,7 @@ impl Leader {
         self.history.truncate_anywhere();
     }
 
-    /// Injects a fault: the leader hands over its leadership when its zxid counter reaches `end`, which is lower than
-    /// usual.
+    /// Injects a fault: the leader hands over leadership early, when its zxid counter reaches `end`.
     #[cfg(feature = "faults")]
     pub(crate) const fn set_counter_end(&mut self, end: u32) {
         self.counter_end = end;
@@ -348,8 +347,8 @@ impl Leader {
         (self.phase == Phase::Broadcast).then_some(self.epoch)
     }
 
-    /// Returns when the leader began waiting for a quorum of servers to report their accepted epochs. `None` after the
-    /// discovery phase.
+    /// Returns the time at which the leader began waiting for a quorum of servers to report their accepted epochs.
+    /// `None` after the discovery phase.
     pub(crate) fn waits_for_epoch_since(&self) -> Option<Millis> {
         (self.phase == Phase::Discovery).then_some(self.phase_began)
     }
@@ -366,7 +365,7 @@ impl Leader {
         &self.members
     }
 
-    /// Time at which to call [`Leader::tick`] next.
+    /// When [`Leader::tick`] should next be called.
     #[must_use]
     pub(crate) fn deadline(&self) -> Millis {
         match self.phase {
@@ -389,7 +388,7 @@ impl Leader {
             .filter_map(|learner| Some((learner.sid?, learner.is_observer)))
     }
 
-    /// Ends the role and returns the server's history. It now includes every proposal, committed or not.
+    /// Ends the leader role and returns the server's history, which now includes every proposal, committed or not.
     #[must_use]
     pub(crate) fn into_history(self) -> RecentHistory {
         let mut history = self.history;
@@ -426,7 +425,7 @@ impl Leader {
         self.check_retired(out);
     }
 
-    /// Resets a learner's timeout when the transfer of the tree makes progress. The whole transfer may take longer than
+    /// Resets a learner's timeout whenever the tree transfer makes progress. The whole transfer may take longer than
     /// `initLimit`.
     ///
     /// Source: `LearnerHandler.run`, which starts the timeout after the tree has been sent.
@@ -438,7 +437,7 @@ impl Leader {
             learner.deadline = now.plus(patience_ms);
             if self.phase == Phase::History && !learner.is_observer {
                 // Reset the leader's own timeout too, because it may need this learner for a quorum. If the leader gave
-                // up now, the transfer of the tree would have to start again.
+                // up now, the tree transfer would have to start over.
                 self.phase_began = now;
             }
         }
@@ -462,8 +461,8 @@ impl Leader {
         self.count_all(|learner| !learner.is_observer && has(learner))
     }
 
-    /// Returns this server and the learners for which `has` is true, including observers. An observer may have a vote
-    /// in a configuration that is not committed yet, and its promises are as durable as those of a follower.
+    /// Returns this server and the learners for which `has` is true, including observers. An observer may be a voter in
+    /// an uncommitted configuration, and its promises are as durable as a follower's.
     fn count_all(&self, has: impl Fn(&Learner) -> bool) -> BTreeSet<Sid> {
         let learners = self.learners.values().filter(|learner| has(learner));
         learners.filter_map(|learner| learner.sid).chain([self.me]).collect()

@@ -11,7 +11,7 @@ impl Leader {
         self.may_lead_alone = may_lead_alone;
     }
 
-    /// Records that this server was elected without the vote of the other voter.
+    /// Records that this server was elected without the other server's vote.
     pub(crate) const fn elected_alone(&mut self) {
         self.is_elected_alone = true;
     }
@@ -31,13 +31,13 @@ impl Leader {
         }
     }
 
-    /// Returns whether this server may decide without the other voter of a configuration with two voters.
+    /// Returns whether this server may decide without the other voter in a two-voter configuration.
     pub(super) fn is_survivor(&self) -> bool {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether the oracle's permission lets this server decide without the voter `other`. The permission ends
-    /// once `other` has the whole history.
+    /// Returns whether the oracle allows this server to decide without the voter `other`. That permission ends once
+    /// `other` has the whole history.
     ///
     /// A leader elected by both servers waits for the other server before the epoch begins. Java ZooKeeper does not
     /// wait, and can lose transactions that only the other server has.

@@ -1,5 +1,5 @@
 //! Reconfiguration. A change needs a quorum of both the old and the new configuration. The new configuration may
-//! require another leader.
+//! require a different leader.
 //!
 //! Source: `Leader.propose`, `tryToCommit`, `getDesignatedLeader`, `startZkServer`.
 
@@ -64,8 +64,8 @@ impl Leader {
             .collect()
     }
 
-    /// If the configuration has no version yet, sets the version to the first zxid of this epoch. Other servers can
-    /// then see that the configuration is active. A quorum accepts the configuration together with the history.
+    /// If the configuration has no version yet, sets it to the first zxid of this epoch, so that other servers can tell
+    /// the configuration is active. A quorum accepts the configuration together with the history.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;
@@ -87,8 +87,8 @@ impl Leader {
         }
     }
 
-    /// Activates the proposed configuration if `zxid` is its transaction. Returns the server that should lead under the
-    /// new configuration.
+    /// Activates the proposed configuration if `zxid` is the transaction that proposed it. Returns the server that
+    /// should lead under the new configuration.
     pub(super) fn committed_reconfig(&mut self, zxid: Zxid, out: &mut Effects) -> Option<Sid> {
         let (_, config) = self.reconfig.take_if(|(reconfig, _)| *reconfig == zxid)?;
         Some(self.activate(config, out))
@@ -123,7 +123,7 @@ impl Leader {
         candidates.max().map_or(self.me, |(_, sid)| sid)
     }
 
-    /// Returns whether the committed configuration names another leader. This leader then commits nothing more, and is
+    /// Returns whether the committed configuration names another leader. If so, this leader no longer commits and is
     /// about to stop.
     #[must_use]
     pub const fn is_retired(&self) -> bool {

@@ -6,7 +6,7 @@ use super::*;
 use crate::catch_up::LOST;
 
 impl Leader {
-    /// Starts to send the history to a learner.
+    /// Starts sending the history to a learner.
     pub(super) fn synchronize(&mut self, id: LearnerId, now: Millis, out: &mut Effects) {
         let committed = Committed {
             recent: &self.history,
@@ -33,9 +33,9 @@ impl Leader {
         self.catch_up(id, next, sent, now, out);
     }
 
-    /// Lets this leader read the log on disk for learners that need transactions no longer held in memory. Otherwise,
-    /// these learners receive the whole tree. The driver must call [`Leader::next_log_read`] after each call to any
-    /// other method.
+    /// Lets this leader read the on-disk log for learners that need transactions no longer held in memory. Otherwise,
+    /// those learners receive the whole tree. The driver must call [`Leader::next_log_read`] after every other method
+    /// call.
     pub(crate) const fn read_log(&mut self) {
         self.reads_log = true;
     }
@@ -83,7 +83,7 @@ impl Leader {
         self.keep_needed();
     }
 
-    /// Keeps transactions in memory while learners still need them for their synchronization.
+    /// Keeps transactions in memory while learners still need them to catch up.
     pub(super) fn keep_needed(&mut self) {
         let catching_up = self.learners.values().filter_map(|learner| learner.catch_up.as_ref());
         self.history

@@ -1,4 +1,4 @@
-//! Tests the messages and effects of a leader, step by step.
+//! Tests a leader's messages and effects, step by step.
 
 mod oracle;
 mod reconfiguration;
@@ -35,7 +35,7 @@ fn members(voters: i64) -> Members {
     Members::new(Arc::new(config))
 }
 
-/// Server 1 of three. Its history ends with the fourth transaction of epoch 1.
+/// Server 1 of a three-server ensemble. Its history ends with the fourth transaction of epoch 1.
 struct Bench {
     leader: Leader,
     now: Millis,
@@ -252,8 +252,8 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
     ));
 }
 
-/// The follower has logged proposals that are not committed yet. If it received the last committed transaction during
-/// its synchronization, its log may lack that transaction.
+/// The follower has logged proposals that are not committed yet. If it received the last committed transaction while
+/// synchronizing, that transaction may be missing from its log.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -315,8 +315,8 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     bench.flushed(one);
     let committed = bench.hear(TWO, &ack(one));
     assert_eq!(committed.last(), Some(&Effect(LeaderEffect::Synced(SyncId(2)))));
-    // An acknowledgement of a later proposal confirms the leadership, like a reply to a ping. The sync is answered
-    // before the commit, because a Java follower expects replies in order (found by chaos tests).
+    // An acknowledgement of a later proposal confirms leadership, just like a ping reply. The sync is answered before
+    // the commit, because a Java follower expects replies in order (found by chaos tests).
     assert_eq!(bench.sync(3), vec![ping(one)]);
     bench.propose(two);
     bench.flushed(two);
@@ -337,14 +337,14 @@ fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     assert_eq!(bench.sync(1), vec![ping()]);
     assert_eq!(bench.sync(2), vec![]);
     assert_eq!(bench.sync(3), vec![]);
-    // The reply does not confirm the leadership for syncs that arrived after the ping was sent.
+    // The reply does not confirm leadership for syncs that arrived after the ping was sent.
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(1), ping()]);
     assert_eq!(bench.sync(4), vec![]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(2), synced(3), ping()]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(4)]);
     assert_eq!(bench.sync(5), vec![ping()], "nobody is asked, and it need not wait");
     assert_eq!(bench.sync(6), vec![]);
-    // A reply to a regular ping also confirms the leadership for waiting syncs.
+    // A reply to a regular ping also confirms leadership for waiting syncs.
     assert_eq!(bench.tick(TIMES.tick_ms / 2), vec![ping()]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(5)]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(6)]);
@@ -388,7 +388,7 @@ fn a_leader_resigns_when_a_voter_has_a_longer_history() {
     assert_eq!(effects[0], Effect(LeaderEffect::SendSnapshot(THREE)));
 }
 
-/// The vote of server 2 has weight 0, so server 2 cannot be elected.
+/// Server 2's vote has weight 0, so it cannot be elected.
 #[test]
 fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     let mut config = QuorumConfig::clone(members(3).committed());
@@ -409,7 +409,7 @@ fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     );
     bench.current();
     bench.hear(THREE, &ack(zxid(2, 0)));
-    // Server 2 connects again. The leader's tree replaces the transaction that only server 2 has.
+    // Server 2 reconnects. The leader's tree overwrites the transaction that only server 2 has.
     let again = LearnerId(21);
     bench.connect(again, &follower(2, 2));
     let effects = bench.hear(again, &promise(zxid(1, 5), None));
@@ -423,7 +423,7 @@ fn a_leader_stays_while_a_quorum_is_connected_and_partly_synchronized() {
     bench.connect(THREE, &follower(3, 1));
     bench.hear(THREE, &promise(Zxid::ZERO, Some(Epoch(0))));
     bench.leader.lost(TWO, &mut vec![]);
-    // The transfer takes longer than `initLimit` and `syncLimit` together.
+    // The transfer takes longer than `initLimit` and `syncLimit` combined.
     for _ in 0..60 {
         assert!(!resigns(&bench.tick(50)));
         bench.leader.receives(THREE, bench.now);
@@ -436,7 +436,7 @@ fn a_leader_stays_while_a_quorum_is_connected_and_partly_synchronized() {
         vec![],
         "the follower confirms nothing before it has the history"
     );
-    // The follower is silent.
+    // The follower goes silent.
     assert!(!resigns(&bench.tick(TIMES.init_ms() + TIMES.sync_ms())));
     assert!(resigns(&bench.tick(50)));
 }
@@ -493,8 +493,7 @@ const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     }
 }
 
-/// Connects a learner that lacks transactions older than those in memory. Memory holds only transactions 2 to 4 of
-/// epoch 1.
+/// Connects a learner that needs transactions no longer in memory. Only transactions 2 to 4 of epoch 1 are in memory.
 fn behind(bench: &mut Bench) -> Effects {
     bench.connect(THREE, &follower(3, 1));
     bench.hear(THREE, &promise(zxid(0, 7), Some(Epoch(0))))
@@ -652,7 +651,7 @@ fn a_leader_hands_over_once_all_followers_have_all_proposals() {
     );
     assert!(resigns(&effects));
 
-    // A leader that hands over its leadership waits for its followers only for a limited time.
+    // During a handover, the leader waits only a limited time for its followers.
     let mut bench = Bench::leading();
     bench.propose(one);
     bench.leader.hand_over(bench.now, &mut out);
@@ -678,7 +677,7 @@ fn a_learner_gets_sync_limit_for_proposals_made_during_its_synchronization() {
     bench.hear(TWO, &ack(zxid(2, 1)));
     bench.connect(THREE, &follower(3, 1));
     bench.hear(THREE, &promise(zxid(0, 0), Some(Epoch(0))));
-    // The transfer of the tree takes longer than `initLimit` and `syncLimit` together, while clients continue to write.
+    // The tree transfer takes longer than `initLimit` and `syncLimit` combined, while clients keep writing.
     for counter in 2..=60 {
         bench.propose(zxid(2, counter));
         bench.flushed(zxid(2, counter));

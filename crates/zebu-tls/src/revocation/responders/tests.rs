@@ -1,4 +1,4 @@
-//! Tests with an OCSP responder on the loopback address.
+//! Tests against an OCSP responder on the loopback interface.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -70,7 +70,7 @@ struct Content {
     /// `thisUpdate` and `nextUpdate` in the response, in seconds from now. Negative numbers are in the past.
     this_update: i64,
     next_update: Option<i64>,
-    /// Whether the response is about a different certificate than the request.
+    /// Whether the response covers a different certificate from the one requested.
     is_for_another: bool,
 }
 
@@ -82,7 +82,7 @@ const VALID: Content = Content {
 };
 
 impl Content {
-    /// `certificate` is the signer's certificate, if the response should contain it.
+    /// `certificate` is the signer's certificate to include in the response, if any.
     fn sign(&self, request: &[u8], key: &KeyPair, certificate: Option<&[u8]>) -> Vec<u8> {
         let mut id = Request::from_der(request).unwrap().content.questions.remove(0).id;
         if self.is_for_another {
@@ -318,7 +318,7 @@ async fn certificate_is_refused_unless_a_valid_answer_says_that_it_is_good() {
             },
             undecided("URL: the answer is about another certificate"),
         ),
-        // The clocks of the two machines may differ by a few minutes.
+        // A few minutes of clock skew between the two machines is tolerated.
         (
             Content {
                 this_update: 60,
@@ -494,7 +494,7 @@ async fn side_that_connects_asks_about_the_server() {
         let (_, connected) = tokio::join!(server.accept(near), client.connect(far, &names));
         assert_eq!(setup.cause(connected).contains("was revoked"), is_refused);
 
-        // The same with a blocking socket.
+        // Repeat the check with a blocking socket.
         let client = TlsContext::new(setup.client.clone(), Use::Connect).unwrap();
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

@@ -1,8 +1,8 @@
-//! Ensembles of two servers with an oracle.
+//! Tests two-server ensembles with an oracle.
 
 use super::*;
 
-/// Creates server 1 of a two-server ensemble, elected without the vote of server 2. Also returns its first effects.
+/// Creates server 1 of a two-server ensemble, elected without server 2's vote. Also returns its initial effects.
 fn survivor() -> (Bench, Effects) {
     let mut bench = Bench::with_members(members(2));
     bench.leader.oracle_said(true);
