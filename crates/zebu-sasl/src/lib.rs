@@ -62,7 +62,7 @@ impl Service {
         }
     }
 
-    /// Returns the `digest-uri` of DIGEST-MD5.
+    /// Returns the DIGEST-MD5 `digest-uri`.
     const fn uri(self) -> &'static str {
         match self {
             Self::Clients => "zookeeper/zk-sasl-md5",

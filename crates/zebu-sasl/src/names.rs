@@ -1,4 +1,4 @@
-//! Converts the authenticated name of a client into its id in ACLs.
+//! Maps a client's authenticated name to the id used in ACLs.
 //!
 //! Source: `SaslServerCallbackHandler.handleAuthorizeCallback` and `KerberosName` of Java ZooKeeper. Unlike in Hadoop,
 //! the host and realm are appended to the short name again, unless settings remove them.
@@ -7,8 +7,8 @@ use regex_lite::{Captures, Regex};
 
 use crate::SaslError;
 
-/// Rules that convert a Kerberos principal into an id. Names without a realm, such as those of users with passwords,
-/// stay unchanged.
+/// Rules that map a Kerberos principal to an id. Names without a realm, such as those of password-authenticated users,
+/// are left unchanged.
 #[derive(Clone, Debug)]
 pub struct NameRules {
     rules: Vec<Rule>,
@@ -27,7 +27,7 @@ pub struct RuleError {
 
 #[derive(Clone, Debug)]
 enum Rule {
-    /// The rule `DEFAULT`: for a principal in the default realm, the id is the first part of the name.
+    /// The `DEFAULT` rule: for a principal in the default realm, the id is the first part of the name.
     Default,
     Rewrite(Rewrite),
 }
@@ -52,7 +52,7 @@ struct Substitution {
 }
 
 impl NameRules {
-    /// Parses rules in Hadoop's syntax (`security.auth_to_local`), separated by blanks. `default_realm` comes from
+    /// Parses whitespace-separated rules in Hadoop syntax (`security.auth_to_local`). `default_realm` comes from
     /// `krb5.conf`.
     ///
     /// # Errors

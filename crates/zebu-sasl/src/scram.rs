@@ -1,5 +1,5 @@
-//! SCRAM-SHA-256 for both sides, without channel binding. Unlike DIGEST-MD5, the mechanism makes it expensive to guess
-//! the password from a recorded exchange.
+//! Client and server sides of SCRAM-SHA-256, without channel binding. Unlike DIGEST-MD5, this mechanism makes it
+//! expensive to guess the password from a recorded exchange.
 //!
 //! Only zebu servers support this mechanism. They recognize it because the client's first token is a SCRAM message.
 //!
@@ -26,10 +26,10 @@ use crate::{SaslError, random};
 const ITERATIONS: u32 = 4096;
 /// Maximum number of hash iterations that a client accepts, so that a server cannot keep the client busy for long.
 const ITERATIONS_MAX: u32 = 1_000_000;
-/// Maximum length of a message in bytes, the same as for DIGEST-MD5. The RFC defines no limit.
+/// Maximum message length in bytes, the same as for DIGEST-MD5. The RFC defines no limit.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
-/// Output of SHA-256.
+/// A SHA-256 hash.
 type Hash = [u8; 32];
 
 /// Returns whether a client's first token is a SCRAM message. The first tokens of other mechanisms look different.
@@ -37,17 +37,17 @@ pub(crate) fn is_first_message(token: &[u8]) -> bool {
     matches!(token, [b'n' | b'y', b',', ..] | [b'p', b'=', ..])
 }
 
-/// The keys of all users, which are derived from their passwords.
+/// Every user's keys, derived from their password.
 pub(crate) struct Keys {
     /// Random key used to derive each user name's salt. Unknown names get a stable salt too, so the salt does not
     /// reveal which users exist.
     salts: Hash,
-    /// The users by their prepared names.
+    /// Users, keyed by normalized (SASLprep) name.
     users: BTreeMap<String, User>,
 }
 
 struct User {
-    /// The name in the JAAS file.
+    /// The user name as written in the JAAS file.
     name: String,
     password: Secret,
     verifier: OnceLock<Verifier>,
@@ -70,7 +70,7 @@ impl Keys {
     ///
     /// # Errors
     ///
-    /// If the operating system returns no random numbers.
+    /// If the operating system cannot supply random numbers.
     pub(crate) fn new(users: &Users) -> Result<Arc<Self>, SaslError> {
         let users = users.iter().map(|(name, password)| {
             let user = User {
@@ -97,7 +97,7 @@ impl Keys {
         Ok(keys)
     }
 
-    /// Returns the keys of a user. Derives them now if the background thread has not done so yet.
+    /// Returns a user's keys, deriving them now if the background thread has not done so yet.
     fn verifier<'a>(&self, prepared: &str, user: &'a User) -> &'a Verifier {
         user.verifier.get_or_init(|| {
             let salted = salted(user.password.reveal(), &self.salt(prepared), ITERATIONS);
@@ -141,8 +141,8 @@ pub(crate) struct Offer {
     is_other_user: bool,
     /// The expected start of the client's final message: the header from its first message, followed by both nonces.
     expected: String,
-    /// The client's first message without its header, followed by the server's reply. The signatures of both sides
-    /// cover these messages.
+    /// The client's first message without its header, followed by the server's reply. Both sides' signatures cover
+    /// these messages.
     signed: String,
 }
 
@@ -231,8 +231,8 @@ pub(crate) struct Request {
 /// The final message that the client expects from the server.
 pub(crate) struct Expected(String);
 
-/// Header of the client's first message. It says that the client uses no channel binding, and does not want to act as
-/// another user.
+/// Header of the client's first message. It declares that the client does not use channel binding and does not want to
+/// act as another user.
 const HEADER: &str = "n,,";
 
 /// Returns the client's first message.
@@ -324,7 +324,7 @@ fn prepared(text: &str) -> Cow<'_, str> {
     stringprep::saslprep(text).unwrap_or(Cow::Borrowed(text))
 }
 
-/// Returns the salted password. This is the expensive operation of the mechanism.
+/// Returns the salted password. This is the expensive step in SCRAM.
 fn salted(password: &str, salt: &[u8], iterations: u32) -> Hash {
     pbkdf2::pbkdf2_hmac_array::<Sha256, 32>(prepared(password).as_bytes(), salt, iterations)
 }

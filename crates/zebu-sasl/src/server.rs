@@ -9,7 +9,7 @@ use crate::kerberos::{Acceptor, AcceptorExchange};
 use crate::users::Users;
 use crate::{KerberosSettings, LoginError, NameRules, SaslError, Section, Service, digest_md5, random, scram};
 
-/// Name of the administrator. A setting can replace this user's password. Source: `SaslServerCallbackHandler`.
+/// The administrator's user name. A setting can override this user's password. Source: `SaslServerCallbackHandler`.
 const SUPER: &str = "super";
 
 /// The users that a server accepts, from a section of the JAAS file.
@@ -24,10 +24,10 @@ pub struct ServerLogin {
 #[derive(Debug)]
 struct Inner {
     service: Service,
-    /// Users with passwords. `None` if the section has no entry with users.
+    /// Users and their passwords. `None` if no entry in the JAAS section defines users.
     users: Option<Users>,
-    /// SCRAM-SHA-256 keys of the users with passwords. `None` if there are no such users. Also `None` for connections
-    /// between servers, because Java servers do not support SCRAM.
+    /// SCRAM-SHA-256 keys for users who have a password. `None` if there are no such users. Also `None` for
+    /// server-to-server connections, because Java servers do not support SCRAM.
     keys: Option<Arc<scram::Keys>>,
     /// The Kerberos service that clients authenticate to. `None` if the section has no Kerberos entry.
     acceptor: Option<Arc<Acceptor>>,
@@ -63,8 +63,8 @@ impl ServerLogin {
         Self::from_section(service, section, super_password, &krb5_conf.into())
     }
 
-    /// Reads users and passwords from a section of the JAAS file. If the section contains the user `super`,
-    /// `super_password` replaces that user's password (`SASLAuthenticationProvider.superPassword`).
+    /// Reads users and passwords from a JAAS file section. If the section defines the user `super`, `super_password`
+    /// overrides that user's password (`SASLAuthenticationProvider.superPassword`).
     ///
     /// # Errors
     ///

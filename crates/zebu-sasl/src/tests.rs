@@ -1,4 +1,4 @@
-//! Tests exchanges between the client and the server of this crate.
+//! Tests exchanges between this crate's client and server.
 
 use std::path::Path;
 use std::sync::LazyLock;

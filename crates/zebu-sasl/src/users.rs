@@ -1,4 +1,4 @@
-//! Users with their passwords.
+//! Users and their passwords.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +12,14 @@ const PREFIX: &str = "user_";
 pub(crate) struct Users(BTreeMap<String, Secret>);
 
 impl Users {
-    /// Adds a user if `option` defines one. Replaces an earlier password of the same user.
+    /// Adds a user if `option` defines one, replacing any earlier password for that user.
     pub(crate) fn add_option(&mut self, option: &str, value: &Secret) {
         if let Some(name) = option.strip_prefix(PREFIX) {
             self.0.insert(name.to_owned(), value.clone());
         }
     }
 
-    /// Replaces the password of a user, if the user exists.
+    /// Replaces a user's password, if the user exists.
     pub(crate) fn replace_password(&mut self, name: &str, password: Secret) {
         if let Some(known) = self.0.get_mut(name) {
             *known = password;
@@ -31,7 +31,7 @@ impl Users {
         self.0.iter().map(|(name, password)| (&**name, password))
     }
 
-    /// Returns the password of a user.
+    /// Returns a user's password.
     pub(crate) fn password(&self, name: &str) -> Option<&Secret> {
         self.0.get(name)
     }

@@ -25,7 +25,7 @@ pub(crate) enum Route {
     Greeters(Arc<Greeters>, Arc<Port>),
 }
 
-/// Accepts the connections of one port.
+/// Accepts connections on one port.
 pub(crate) struct Acceptor {
     pub(crate) shared: Arc<Shared>,
     pub(crate) admission: Admission,

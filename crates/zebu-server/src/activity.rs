@@ -82,7 +82,7 @@ impl Activity {
 /// A thread's entry in the table.
 struct Slot {
     name: String,
-    /// The kernel's id of the thread, on systems with `/proc`.
+    /// Kernel thread id, on systems with `/proc`.
     tid: Option<u32>,
     /// What the thread is doing, and since when. The low byte is the [`Activity`]. The higher bytes are the start time
     /// in milliseconds, or 0 for [`Activity::Idle`].
@@ -127,7 +127,7 @@ impl Slot {
     }
 }
 
-/// Returns the kernel's id of the calling thread. `/proc/thread-self` is a link to `<process>/task/<thread>`.
+/// Returns the calling thread's kernel id. `/proc/thread-self` is a link to `<process>/task/<thread>`.
 fn own_tid() -> Option<u32> {
     let path = std::fs::read_link("/proc/thread-self").ok()?;
     path.file_name()?.to_str()?.parse().ok()
@@ -146,7 +146,7 @@ fn pack(activity: Activity) -> u64 {
     since_ms << 8 | activity as u64
 }
 
-/// Records that the calling thread begins an activity.
+/// Records that the calling thread is starting an activity.
 pub(crate) fn begin(activity: Activity) {
     // Ignore the error: if the thread is exiting, its entry may already have been removed.
     let _ = OWN.try_with(|slot| slot.work.store(pack(activity), Ordering::Relaxed));
@@ -162,7 +162,7 @@ pub(crate) fn during(activity: Activity) -> During {
     }
 }
 
-/// Restores the previous activity of a thread; see [`during`].
+/// Guard that restores a thread's previous activity; see [`during`].
 pub(crate) struct During {
     before: u64,
     _of_this_thread: PhantomData<Cell<*const ()>>,

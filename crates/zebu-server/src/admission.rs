@@ -1,5 +1,5 @@
-//! Limits the number of connections: per port, per client address on each port, and according to the file descriptors
-//! available.
+//! Limits the number of connections per port and per client address on each port, and keeps it within the available
+//! file descriptors.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -21,8 +21,8 @@ const DESCRIPTORS_OF_CONNECTIONS: u64 = 16;
 /// Number of connections from each client address, for `maxClientCnxns`.
 type PerAddress = Arc<Mutex<HashMap<IpAddr, u32>>>;
 
-/// Admits the connections of one client port. As in Java ZooKeeper, the limits apply to each port separately. A
-/// connection counts as soon as it is accepted, even if the client never sends anything.
+/// Admission control for one client port. As in Java ZooKeeper, the limits apply to each port separately. A connection
+/// counts as soon as it is accepted, even if the client never sends anything.
 ///
 /// Source: `ServerCnxnFactory` (each port has its own instance).
 #[derive(Clone, Default)]
@@ -30,7 +30,7 @@ pub(crate) struct Admission {
     per_address: PerAddress,
 }
 
-/// Counts one connection until this value is dropped.
+/// Guard that counts one connection toward the limits until dropped.
 pub(crate) struct Place {
     per_address: PerAddress,
     address: IpAddr,
@@ -102,7 +102,7 @@ pub(crate) enum User {
     Server,
     /// An HTTP client, for example a health probe that decides whether this server is restarted.
     Http,
-    /// A client of ZooKeeper.
+    /// A ZooKeeper client.
     Client,
 }
 
@@ -115,7 +115,7 @@ pub(crate) struct Descriptors {
 
 impl Descriptors {
     pub(crate) fn of(user: User) -> Self {
-        // If the limit on open files cannot be read, assume that there is none.
+        // If the open-file limit cannot be read, assume there is none.
         let limit = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(u64::MAX, |(limit, _)| limit);
         Self::below(limit, user)
     }

@@ -1,4 +1,4 @@
-//! The applied state, from which reads are answered.
+//! The applied state, which is used to serve reads.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};

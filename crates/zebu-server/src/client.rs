@@ -43,11 +43,11 @@ const KEPT_SLACK: usize = 4;
 
 thread_local! {
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES]);
-    /// Buffer for decrypted bytes from the connection that is being read.
+    /// Buffer for decrypted bytes from the connection currently being read.
     static DECRYPTED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A connection with the task that serves it.
+/// A connection and the task that serves it.
 pub(crate) struct Client {
     shared: Arc<Shared>,
     conn: Arc<Conn>,
@@ -57,7 +57,7 @@ pub(crate) struct Client {
     place: Option<Place>,
 }
 
-/// The received bytes of a connection.
+/// Bytes received on a connection.
 struct Incoming {
     shared: Arc<Shared>,
     conn: ConnHandle,
@@ -79,7 +79,7 @@ struct Incoming {
 enum Room {
     /// Reading is paused until other frames release memory.
     Awaited(Reserving),
-    /// The frame can arrive completely.
+    /// Memory is reserved, so the whole frame can be received.
     Reserved(Reserved),
 }
 
@@ -218,7 +218,7 @@ impl Client {
         drop(place);
     }
 
-    /// Forgets the connection, and closes the socket.
+    /// Deregisters the connection and closes the socket.
     pub(crate) fn end(mut self) {
         self.forget();
         self.conn.outbox.release();
@@ -277,7 +277,7 @@ impl Client {
                 }
             }
         };
-        // Limit the time: if the connection failed for another reason, the client may continue to send.
+        // Set a time limit: if the connection failed for another reason, the client may keep sending.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, handling).await;
     }
 
@@ -377,7 +377,7 @@ impl Incoming {
         flow
     }
 
-    /// Records the state of this connection for the periodic check of all connections.
+    /// Records this connection's state for the periodic connection check.
     fn note_state(&self, flow: Flow) {
         // Count the remaining bytes as an unfinished request only if the server is waiting for the client to send more.
         // Otherwise, the client is waiting for the server.
@@ -403,8 +403,8 @@ impl Incoming {
         }
     }
 
-    /// Waits until the first frame has the memory that it needs. If the future is dropped, the frame keeps its place in
-    /// the queue.
+    /// Waits until memory is reserved for the first frame. If the future is dropped, the frame keeps its place in the
+    /// queue.
     async fn wait_for_room(&mut self) {
         if let Some(Room::Awaited(reserving)) = self.room.as_deref_mut() {
             let reserved = reserving.await;
@@ -598,7 +598,7 @@ mod tests {
         server.stop();
     }
 
-    /// After an operator has made authentication schemes mandatory, the log must show which clients are refused.
+    /// Once an operator makes authentication schemes mandatory, the log must show which clients are refused.
     #[test]
     fn client_without_a_required_id_is_named_in_the_log() {
         let log = CapturedLog::default();

@@ -1,4 +1,4 @@
-//! Opens the ports for clients.
+//! Opens the client ports.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -98,7 +98,7 @@ impl ClientPorts {
         })
     }
 
-    /// Returns the addresses of the plain and the secure port.
+    /// Returns the addresses of the plain and secure ports.
     pub(crate) fn addresses(&self) -> std::io::Result<[Option<SocketAddr>; 2]> {
         let address = |listener: &Option<TcpListener>| listener.as_ref().map(TcpListener::local_addr).transpose();
         Ok([address(&self.plain)?, address(&self.secure)?])
@@ -115,13 +115,13 @@ fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
         _ => received.first_chunk().and_then(|bytes| Word::from_bytes(*bytes)),
     };
     if let Some(answer) = word.and_then(|word| words::answer_while_loading(word, allowed)) {
-        // A new socket has room for the whole answer.
+        // A new socket's send buffer has room for the whole answer.
         let _ = socket.write_all(answer.as_bytes());
     }
     true
 }
 
-/// Calls a function when it is dropped.
+/// Guard that calls a function when dropped.
 struct Finally<F: FnMut()>(F);
 
 impl<F: FnMut()> Drop for Finally<F> {

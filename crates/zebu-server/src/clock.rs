@@ -36,7 +36,7 @@ pub(crate) async fn pause(duration: Duration) {
     }
 }
 
-/// Like [`pause`], but also exact for durations below a millisecond, which occupy a thread.
+/// Like [`pause`], but also accurate for sub-millisecond durations, at the cost of blocking a thread.
 pub(crate) async fn pause_exactly(duration: Duration) {
     if duration.is_zero() || duration >= Duration::from_millis(1) {
         return pause(duration).await;

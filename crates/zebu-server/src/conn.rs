@@ -60,7 +60,7 @@ pub(crate) struct Conn {
     had_stalled: AtomicBool,
     /// Whether the connection is paused until other connections use less memory for requests or replies.
     pub(crate) awaits_room: AtomicBool,
-    /// Memory reserved for the large request that is being received, in bytes.
+    /// Bytes reserved for the large request currently being received.
     pub(crate) reserved: AtomicUsize,
     /// Number of bytes received so far for an incomplete request.
     pub(crate) unfinished: AtomicUsize,
@@ -82,7 +82,7 @@ pub(crate) struct Progress {
 /// Maximum total size of a connection's identities. The size is limited because every request batch sent to the node
 /// thread keeps the identities in memory, and every ACL check scans them.
 const IDS_BYTES_MAX: usize = 64 << 10;
-/// Approximate memory overhead of an identity, excluding its strings, in bytes.
+/// Approximate per-identity memory overhead in bytes, excluding the strings.
 const ID_BYTES: usize = 64;
 
 const OPEN: u8 = 0;
@@ -90,7 +90,7 @@ const CLOSE_AFTER_OUTPUT: u8 = 1;
 const CLOSE_NOW: u8 = 2;
 
 impl Conn {
-    /// Creates the state of a connection. `secured` is the result of the TLS handshake, if the client uses TLS.
+    /// Creates a connection's state. `secured` is the result of the TLS handshake, if the client uses TLS.
     pub(crate) fn new(
         id: ConnId,
         peer: SocketAddr,
@@ -211,12 +211,12 @@ impl Conn {
             .store(now.plus(timeout_ms).0, Ordering::Relaxed);
     }
 
-    /// Returns when the client asked for its session. Call this only after [`Conn::await_session`].
+    /// Returns the time at which the client requested its session. Call this only after [`Conn::await_session`].
     pub(crate) fn awaits_session_since(&self) -> Millis {
         Millis(self.awaits_session_since.load(Ordering::Relaxed))
     }
 
-    /// Returns when the client will stop waiting for its session, or `None` if it has not requested one.
+    /// Returns the time at which the client will stop waiting for its session, or `None` if it has not requested one.
     pub(crate) fn awaits_session_until(&self) -> Option<Millis> {
         let until = self.awaits_session_until.load(Ordering::Relaxed);
         (until > 0).then_some(Millis(until))

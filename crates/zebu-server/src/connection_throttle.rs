@@ -1,8 +1,8 @@
-//! Limits the rate of new connections with a token bucket and with random refusals.
+//! Limits the rate of new connections using a token bucket and random refusals.
 //!
 //! Each handshake takes tokens from the bucket, which refills over time. If there are not enough tokens, the connection
-//! is closed. If this happens repeatedly, handshakes are refused with increasing probability even while there are
-//! tokens. This prevents clients that reconnect immediately from taking all tokens.
+//! is closed. If this happens repeatedly, handshakes are refused with increasing probability even when tokens are
+//! available. This keeps clients that reconnect immediately from taking all the tokens.
 //!
 //! Source: `org.apache.zookeeper.server.BlueThrottle`.
 
@@ -63,8 +63,8 @@ impl ConnectionThrottle {
         Self(bucket)
     }
 
-    /// Decides whether to admit a handshake and, if so, charges it to the bucket. Returns how many tokens the bucket is
-    /// short of full, or `None` if the handshake is refused.
+    /// Decides whether to admit a handshake and, if so, charges it to the bucket. Returns the number of tokens needed
+    /// to refill the bucket, or `None` if the handshake is refused.
     pub(crate) fn admit(&self, wanted: Wanted, now: Millis) -> Option<u64> {
         match &self.0 {
             Some(bucket) => bucket.lock().admit(wanted, now),

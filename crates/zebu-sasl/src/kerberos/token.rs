@@ -6,7 +6,7 @@ use der::{Decode as _, Encode as _, Header, Length, Reader as _, SliceReader, Ta
 use super::error::KerberosError;
 use super::key::{Key, usage};
 
-/// The object identifier of the Kerberos mechanism.
+/// The Kerberos mechanism's object identifier.
 const MECHANISM: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113554.1.2.2");
 
 /// The tag of an initial token.
@@ -15,14 +15,14 @@ const INITIAL: Tag = Tag::Application {
     number: TagNumber(0),
 };
 
-/// Type of the message in an initial token, sent as two bytes before the message.
+/// An initial token's message type, sent as two bytes before the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     ApReq = 0x0100,
     ApRep = 0x0200,
 }
 
-/// Creates an initial token: the mechanism's identifier, the type of the message, and `message`.
+/// Creates an initial token from the mechanism identifier, the message type, and `message`.
 pub(crate) fn frame(content: Content, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
     let mut inner = MECHANISM.to_der()?;
     inner.extend_from_slice(&(content as u16).to_be_bytes());
@@ -64,7 +64,7 @@ impl Side {
         }
     }
 
-    /// Returns the flag `SentByAcceptor` if this side is the acceptor.
+    /// Returns the `SentByAcceptor` flag if this side is the acceptor.
     const fn flag(self) -> u8 {
         match self {
             Self::Initiator => 0,
@@ -78,7 +78,7 @@ const SEALED: u8 = 2;
 const ACCEPTOR_KEY: u8 = 4;
 const HEADER_BYTES: usize = 16;
 
-/// Returns the header of a wrap token: kind, flags, a filler byte, checksum length, rotation, and sequence number.
+/// Returns a wrap token header: kind, flags, filler byte, checksum length, rotation, and sequence number.
 fn header(flags: u8, checksum_bytes: u16, sequence: u64) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     header[..4].copy_from_slice(&[5, 4, flags, 0xff]);

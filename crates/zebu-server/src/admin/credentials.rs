@@ -1,4 +1,4 @@
-//! Identities of callers who send credentials.
+//! Determines a caller's identities from the credentials it sends.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const FORWARDED_FOR: header::HeaderName = header::HeaderName::from_static("x-for
 /// Why a caller has no identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
-    /// There is no field `Authorization`.
+    /// The request has no `Authorization` header.
     Missing,
     /// The scheme is unknown, or the credentials are not valid.
     Invalid,
@@ -34,7 +34,7 @@ pub(super) fn has_password(headers: &HeaderMap) -> bool {
 /// Returns the identities established by a request's `Authorization` header: `digest USER:PASSWORD`, `ip` (the caller's
 /// address) or `x509` (the TLS client certificate).
 ///
-/// As on the client port, every combination of user and password is accepted. The ACLs decide what the user may do.
+/// As on the client port, any user name and password are accepted. The ACLs decide what the user may do.
 ///
 /// Source: `Commands.handleAuthentication`.
 pub(super) fn identities(shared: &Arc<Shared>, request: &Request) -> Result<Vec<Id>, Refusal> {
@@ -62,8 +62,7 @@ pub(super) fn identities(shared: &Arc<Shared>, request: &Request) -> Result<Vec<
     auth::authenticate(&shared.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
 }
 
-/// Returns the address of the original client of a proxied request. Source:
-/// `IPAuthenticationProvider.getClientIPAddress`.
+/// Returns the original client address of a proxied request. Source: `IPAuthenticationProvider.getClientIPAddress`.
 fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     let addresses = headers.get(FORWARDED_FOR)?.to_str().ok()?;
     addresses.split(',').next()?.trim().parse().ok()
@@ -103,7 +102,7 @@ pub(super) fn may_administer(shared: &Shared, ids: &[Id]) -> bool {
 fn has_own_right(acl: &AclList, ids: &[Id], settings: &Settings) -> bool {
     let entries = acl.entries().unwrap_or_default().iter();
     let by_name: Vec<Acl> = entries.filter(|entry| entry.id.scheme != "world").cloned().collect();
-    // An empty list would permit everything.
+    // An empty ACL would permit everything.
     if by_name.is_empty() {
         return false;
     }

@@ -16,11 +16,11 @@ use crate::words::host_name;
 pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     match text("sec-fetch-site") {
-        // The page comes from this server, or the user has entered the address. Do not compare the origin with `Host`
-        // in this case, because a proxy may have changed `Host`.
+        // The page was served by this server, or the user typed in the address. Do not compare the origin with `Host`
+        // in this case, because a proxy may have rewritten `Host`.
         Some("same-origin" | "none") => return false,
         Some(_) => return true,
-        // An old browser, or another program.
+        // An old browser or a non-browser client.
         None => {}
     }
     let Some(origin) = text("origin") else { return false };
@@ -28,8 +28,8 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     origin.is_none() || origin != text("host")
 }
 
-/// Returns whether the request's `Host` header names a host that cannot belong to `address`, which is the address of
-/// the port or of the client. Always returns `false` for non-loopback addresses.
+/// Returns whether the request's `Host` header names a host that cannot belong to `address` (either the port's address
+/// or the client's). Always returns `false` for non-loopback addresses.
 pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool {
     if !address.ip().to_canonical().is_loopback() {
         return false;

@@ -1,4 +1,4 @@
-//! Answers health probes: whether the process works, whether the server has started, and whether it serves clients.
+//! Answers the liveness, startup and readiness probes.
 //!
 //! A probe never waits for a lock or another thread, so it gets a correct answer even if the server is stuck.
 
@@ -30,8 +30,8 @@ pub(super) fn started(server: Option<&Arc<Shared>>) -> Response {
 /// Answers `/readyz`: the server is ready if it has a quorum, is serving clients, has caught up with its leader, and
 /// has a working disk.
 ///
-/// A server with a nearly full disk is ready too, because it still serves reads. The response then warns that clients
-/// may be unable to write.
+/// A server with a nearly full disk still counts as ready, because it can serve reads. The response then warns that
+/// clients may be unable to write.
 pub(super) fn ready(server: Option<&Arc<Shared>>) -> Response {
     match server {
         Some(shared) => answer("ready", reasons(shared), shared.disk_room.warning()),

@@ -12,14 +12,14 @@ pub(crate) enum Json {
     Null,
     Bool(bool),
     Whole(i64),
-    /// Rounded to four places.
+    /// Rounded to four decimal places.
     Decimal(f64),
     Text(String),
     List(Vec<Self>),
     Object(Fields),
 }
 
-/// The fields of an object, in their order.
+/// An object's fields, in order.
 pub(crate) type Fields = Vec<(String, Json)>;
 
 macro_rules! from_whole {

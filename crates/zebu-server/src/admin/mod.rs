@@ -40,28 +40,28 @@ const PLAIN: &str = "text/plain; charset=utf-8";
 /// The open admin port.
 pub(crate) struct AdminPort {
     service: Arc<Admin>,
-    /// Address of the port.
+    /// The port's address.
     pub(crate) address: SocketAddr,
     /// The keys and certificates, if the port accepts TLS.
     tls: Option<Arc<TlsContext>>,
 }
 
-/// Answers the requests to the admin port.
+/// Handles requests to the admin port.
 struct Admin {
     config: config::Admin,
     address: SocketAddr,
     /// Contents of the configuration file, with passwords hidden. As in Java ZooKeeper, available only on a standalone
     /// server.
     file_text: Option<String>,
-    /// Limits how often snapshots are requested.
+    /// Rate limit for snapshot requests.
     snapshots: RateLimit,
-    /// Limits how often snapshots are restored.
+    /// Rate limit for restore requests.
     restores: RateLimit,
     /// Allows one restore at a time.
     restoring: Arc<Semaphore>,
     /// Number of plain-text connections to a port that also accepts TLS.
     plain: Arc<Counter>,
-    /// The server, after its data has been loaded.
+    /// The server; set once its data has been loaded.
     server: OnceLock<Arc<Shared>>,
     console: OnceLock<Arc<Console>>,
 }
@@ -129,7 +129,7 @@ impl AdminPort {
     }
 }
 
-/// Resolves `admin.serverAddress`. As in Java, `0.0.0.0` includes the IPv6 addresses of the machine.
+/// Resolves `admin.serverAddress`. As in Java, `0.0.0.0` also covers the machine's IPv6 addresses.
 fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     let address = config::resolve(host)?;
     Ok(Listen {
@@ -151,7 +151,7 @@ fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     clients.chain(servers).chain(config.ensemble.observer_master_port)
 }
 
-/// Reads the configuration file of a standalone server, and replaces secrets by `***`.
+/// Reads a standalone server's configuration file and replaces secrets with `***`.
 fn file_text(config: &Config) -> Option<String> {
     let path = config.file.as_ref().filter(|_| !config.is_distributed())?;
     let text = String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned();
@@ -162,7 +162,7 @@ fn without_secrets(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut hides_next = false;
     for line in text.lines() {
-        // A line that is commented out may contain a secret too.
+        // A commented-out line may contain a secret too.
         let start = line.trim_start_matches([' ', '\t', '\u{c}', '#', '!']);
         let key = start.split(['=', ':', ' ', '\t', '\u{c}']).next().unwrap_or_default();
         // Also hide the value if the key contains a backslash, because escape sequences can disguise the name of a
@@ -179,8 +179,8 @@ fn without_secrets(text: &str) -> String {
     shown
 }
 
-/// Returns whether the port accepts plain text, TLS or both. TLS uses the keys and certificates for connections between
-/// servers.
+/// Determines whether the admin port accepts plain text, TLS or both. TLS uses the server-to-server keys and
+/// certificates.
 fn protection(admin: &config::Admin, settings: &TlsSettings) -> Result<Protection, String> {
     if !admin.accepts_tls() {
         return Ok(Protection::PlainText);
@@ -264,8 +264,7 @@ impl Admin {
         }
     }
 
-    /// Answers a request for the console. Web pages of other sites may link to the console, but must not access its
-    /// data.
+    /// Answers a console request. Other sites may link to the console, but must not access its data.
     async fn show_console(&self, request: Request) -> Response {
         let is_data = request.path.starts_with("/console/data/");
         let headers = &request.headers;

@@ -1,4 +1,4 @@
-//! The files of the audit log. They are rotated as in Java ZooKeeper's sample configuration.
+//! Audit log files, rotated as in Java ZooKeeper's sample configuration.
 //!
 //! Source: the appender `RFAAUDIT` in `conf/logback.xml`.
 
@@ -14,11 +14,11 @@ const FILE_BYTES_MAX: u64 = 10 << 20;
 /// Number of old files to keep. Their names end with `.1` (newest) to `.10` (oldest).
 const OLD_FILES_MAX: u32 = 10;
 
-/// The current file of the audit log.
+/// The current audit log file.
 pub(super) struct AuditFile {
     path: PathBuf,
     file: File,
-    /// Size of the current file, in bytes, at which a new file is started.
+    /// File size in bytes at which the log is rotated.
     bytes_max: u64,
     /// Error from the last write, if it failed. The last line in the file may then be incomplete.
     error: Option<io::Error>,

@@ -31,17 +31,17 @@ pub(crate) struct Journal {
     entries: Entries,
 }
 
-/// Consecutive entries of the journal.
+/// A run of consecutive journal entries.
 #[derive(Default)]
 pub(super) struct Entries {
     /// Timestamp shown in the audit log for these entries.
     pub(super) at: WallMillis,
-    /// Batches of client requests. The number is the batch's position in `events`: how many events occurred before the
+    /// Batches of client requests, each with its position in `events`: the number of events that occurred before the
     /// node handled the batch.
     pub(super) requests: Vec<(usize, ClientRequests)>,
     pub(super) events: Vec<Event>,
     changes: Vec<Change>,
-    /// The paths of all changes.
+    /// Paths of all changed nodes.
     paths: Vec<u8>,
     /// Total length of the requests.
     request_bytes: usize,
@@ -59,7 +59,7 @@ pub(super) enum Kind {
     Applied(Applied),
     /// A request was refused without a transaction.
     Refused(Xid),
-    /// An ephemeral node was deleted because its session has ended.
+    /// An ephemeral node was deleted because its session ended.
     EphemeralDeleted,
     /// The server lost its leader, so the outcome of the requests in flight is unknown.
     Forgotten,
@@ -73,12 +73,12 @@ pub(super) struct Applied {
     pub(super) op: OpCode,
     /// Whether the transaction changes nothing, and only records that the request was refused.
     pub(super) is_refusal: bool,
-    /// Whether the request has failed.
+    /// Whether the request failed.
     pub(super) is_failure: bool,
     pub(super) ends_session: bool,
 }
 
-/// A node that a transaction has changed.
+/// A node changed by a transaction.
 struct Change {
     op: OpCode,
     /// End of the path in `Entries::paths`.
@@ -203,7 +203,7 @@ pub(crate) fn path_of(txn: &Txn) -> Option<&str> {
     }
 }
 
-/// The entries that wait for the audit thread.
+/// Queue of entries waiting for the audit thread.
 #[derive(Default)]
 pub(crate) struct AuditLog {
     waiting: Mutex<Waiting>,
@@ -221,7 +221,7 @@ struct Waiting {
 }
 
 impl AuditLog {
-    /// Returns the queue for a server's audit log; `None` if the audit log is turned off.
+    /// Creates the queue for a server's audit log. Returns `None` if audit logging is disabled.
     pub(crate) fn new(config: &Audit) -> Option<Arc<Self>> {
         config.enabled.then(Arc::default)
     }
@@ -243,7 +243,7 @@ impl AuditLog {
         }
     }
 
-    /// Adds an event of the server itself.
+    /// Adds a server event.
     pub(crate) fn server(&self, event: ServerEvent) {
         let mut entries = Entries::default();
         entries.add_event(SessionId::NONE, Kind::Server(event));

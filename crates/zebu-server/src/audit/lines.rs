@@ -1,7 +1,7 @@
-//! The text of the audit log.
+//! Formats audit log lines.
 //!
-//! The format is that of Java ZooKeeper, so existing parsers can read it: time and level, then fields `key=value` in a
-//! fixed order, separated by TABs. There is one difference: control characters and line breaks in values are escaped.
+//! The format matches Java ZooKeeper's, so existing parsers can read it: time and level, then tab-separated `key=value`
+//! fields in a fixed order. The one difference is that control characters and line breaks in values are escaped.
 //! Otherwise, a client could use them to forge fields or lines.
 //!
 //! Source: `AuditEvent`, `AuditHelper`, `AuthUtil.getUsers`, `ZKUtil.aclToString`, and the appender `RFAAUDIT` in
@@ -18,7 +18,7 @@ use crate::account;
 
 /// The text between the time and the first field.
 pub(super) const INFO: &str = " INFO o.a.z.a.Slf4jAuditLogger: ";
-/// Like [`INFO`], for a change that has failed.
+/// Like [`INFO`], but for a failed change.
 pub(super) const ERROR: &str = " ERROR o.a.z.a.Slf4jAuditLogger: ";
 
 const OPERATION: &str = "\toperation=";
@@ -27,7 +27,7 @@ const SUCCESS: &str = "\tresult=success\n";
 const FAILURE: &str = "\tresult=failure\n";
 const INVOKED: &str = "\tresult=invoked\n";
 
-/// Writes lines of the audit log.
+/// Writes audit log lines.
 pub(super) struct Lines {
     pub(super) text: Vec<u8>,
     time: TimeText,
@@ -37,7 +37,7 @@ pub(super) struct Lines {
 
 /// A client, as it appears in the audit log.
 pub(super) struct Client {
-    /// The fields `session`, `user` and `ip`.
+    /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
     /// The client's last successful operation and part of its log line (log level through path). Cached because clients
     /// often repeat an operation.
@@ -54,7 +54,7 @@ pub(super) struct Target<'a> {
     pub(super) acl: Option<&'a RequestedAcl>,
 }
 
-/// An event of the server itself.
+/// An event that concerns the server itself.
 #[derive(Clone, Copy)]
 pub(crate) enum ServerEvent {
     Started,
@@ -71,7 +71,7 @@ impl Lines {
         }
     }
 
-    /// Sets the time of the next lines.
+    /// Sets the timestamp for subsequent lines.
     pub(super) fn set_time(&mut self, at: WallMillis) {
         self.time.set(at);
     }
@@ -84,14 +84,14 @@ impl Lines {
         self.text.extend_from_slice(SUCCESS.as_bytes());
     }
 
-    /// Adds a line about a change that was refused. `target` is `None` if the request does not name a node.
+    /// Adds a line for a refused change. `target` is `None` if the request does not name a node.
     pub(super) fn failure(&mut self, client: &Client, operation: &str, target: Option<&[u8]>) {
         self.begin(ERROR);
         self.text.extend_from_slice(&client.fields);
         self.end(operation, target, FAILURE);
     }
 
-    /// Adds a line about an ephemeral node that was deleted because its session has ended.
+    /// Adds a line for an ephemeral node that was deleted because its session ended.
     pub(super) fn ephemeral_deleted(&mut self, session: SessionId, path: &[u8]) {
         let mut target = Vec::new();
         escape(&mut target, path);
@@ -178,7 +178,7 @@ fn write_session(out: &mut Vec<u8>, session: SessionId) {
     let _ = write!(out, "session={session}");
 }
 
-/// Appends the names of all identities of a client, with the IP address last. Java ZooKeeper writes them in no
+/// Appends the names of all the client's identities, with the IP address last. Java ZooKeeper writes them in no
 /// particular order.
 fn write_users(out: &mut Vec<u8>, ids: &[Id]) {
     let (addresses, others): (Vec<&Id>, Vec<&Id>) = ids.iter().partition(|id| id.scheme == access::IP);
@@ -188,7 +188,7 @@ fn write_users(out: &mut Vec<u8>, ids: &[Id]) {
     }
 }
 
-/// Returns the name of an identity, without its scheme and without the password hash.
+/// Returns an identity's name, without the scheme or password hash.
 fn user_name(id: &Id) -> Option<&str> {
     let name = match id.scheme.as_str() {
         access::SUPER => return None,
@@ -211,7 +211,7 @@ const fn mode_name(mode: CreateMode) -> &'static str {
     }
 }
 
-/// Appends the entries of an ACL without separators, as Java ZooKeeper does.
+/// Appends an ACL's entries without separators, as Java ZooKeeper does.
 fn write_acl(out: &mut Vec<u8>, acl: &RequestedAcl) {
     let RequestedAcl::List(list) = acl else { return };
     let Some(entries) = list.entries() else {
@@ -249,7 +249,7 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
     }
     for c in String::from_utf8_lossy(value).chars() {
         if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
-            // These characters have at most four digits.
+            // These code points all fit in four hex digits.
             let digit = |shift: u32| b"0123456789abcdef"[((u32::from(c) >> shift) & 0xf) as usize];
             out.extend_from_slice(&[b'\\', b'u', digit(12), digit(8), digit(4), digit(0)]);
         } else {

@@ -1,4 +1,4 @@
-//! The audit log: one line for each change that a client of this server makes, in the format of Java ZooKeeper.
+//! The audit log: one line, in Java ZooKeeper's format, for each change made by a client of this server.
 //!
 //! The node thread puts requests and transactions into a [`Journal`]. The audit thread works out which client made
 //! which change, and formats the lines. Another thread writes the lines to the file, so a slow disk never delays a
@@ -28,7 +28,7 @@ mod recorder;
 mod session;
 mod time;
 
-/// The threads that write the audit log. Dropping the value waits until all lines are written.
+/// The threads that write the audit log. Dropping this value blocks until all lines are written.
 pub(crate) struct AuditThreads {
     log: Arc<AuditLog>,
     threads: Vec<JoinHandle<()>>,
@@ -100,7 +100,7 @@ fn write(lines: &LineQueue, mut output: Output) {
     }
 }
 
-/// Records a failed server start in the audit log.
+/// Records a startup failure in the audit log.
 pub(crate) fn log_failed_start(config: &Audit) {
     if !config.enabled {
         return;

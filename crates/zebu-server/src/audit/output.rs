@@ -1,4 +1,4 @@
-//! Writes lines to the server's ordinary log, or to a separate file for the audit log.
+//! Writes audit lines to the server's regular log or to a dedicated file.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Approximate number of bytes per write call. Some file systems, such as ext4, are faster with larger writes.
 const TEXT_BYTES: usize = 256 << 10;
 
-/// Writes the lines of the audit log.
+/// Writes audit lines to their destination.
 pub(super) struct Output {
     file: Option<AuditFile>,
     /// Number of lost audit lines not yet reported.
@@ -22,7 +22,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// Opens the file for the audit log, if one is configured. If that fails, the lines go to the server's log.
+    /// Opens the audit log file, if one is configured. If that fails, the lines go to the server's log.
     pub(super) fn open(config: &Audit) -> Self {
         let file = config.file.as_deref().and_then(|path| match AuditFile::open(path) {
             Ok(file) => Some(file),

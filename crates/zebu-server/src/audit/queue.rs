@@ -6,7 +6,7 @@ use parking_lot::{Condvar, Mutex};
 
 /// Maximum total size of the queued lines, in bytes. This is enough for more than 200,000 lines.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// An empty queue keeps at most this much memory, in bytes.
+/// Maximum memory retained by an empty queue, in bytes.
 const KEPT_BYTES_MAX: usize = 2 << 20;
 
 /// Queue of lines. If it is full because the disk is slow, further lines are dropped and counted.
@@ -20,16 +20,16 @@ pub(super) struct LineQueue {
 struct Waiting {
     /// Complete lines.
     text: Vec<u8>,
-    /// Number of lines that were dropped since the last call of `take` because the queue was full.
+    /// Number of lines dropped since the last call to `take` because the queue was full.
     lost: u64,
     is_over: bool,
 }
 
 /// State of the queue at the moment its lines were taken.
 pub(super) struct Taken {
-    /// Number of later lines that were dropped because the queue was full.
+    /// Number of lines that followed the taken ones but were dropped because the queue was full.
     pub(super) lost: u64,
-    /// Whether the queue is closed, so that there will be no further lines.
+    /// Whether the queue is closed, meaning that no more lines will arrive.
     pub(super) is_last: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Taken {
 pub(super) struct LineSender(pub(super) Arc<LineQueue>);
 
 impl LineSender {
-    /// Moves complete lines into the queue. Afterwards, `text` is empty.
+    /// Moves complete lines into the queue, leaving `text` empty.
     pub(super) fn put(&self, text: &mut Vec<u8>) {
         if text.is_empty() {
             return;

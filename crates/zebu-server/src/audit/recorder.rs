@@ -1,4 +1,4 @@
-//! Determines which client requested each transaction, and writes the lines of the audit log.
+//! Determines which client requested each transaction, and writes the audit log lines.
 //!
 //! A transaction does not contain the client's identities, and a refused transaction also lacks the path. The recorder
 //! therefore keeps both for each write request until the server applies the transaction with the same session and xid.
@@ -23,7 +23,7 @@ const KEPT_SESSIONS_MAX: usize = 10_000;
 /// Buffered lines are passed on once they reach this many bytes, even if more entries remain to be processed.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
-/// Records the changes that the clients of this server make.
+/// Records the changes made by this server's clients.
 pub(super) struct Recorder {
     /// The sessions that have sent writes, each with the time of its last write.
     sessions: HashMap<SessionId, (Millis, Box<Session>), RandomState>,
@@ -40,7 +40,7 @@ impl Recorder {
         }
     }
 
-    /// Creates the lines for these entries, and passes them to `write` in pieces.
+    /// Formats the audit lines for `entries` and passes them to `write` in chunks.
     pub(super) fn record(&mut self, entries: &Entries, mut write: impl FnMut(&mut Vec<u8>)) {
         self.lines.set_time(entries.at);
         let mut requests = entries.requests.iter().peekable();
@@ -169,13 +169,13 @@ fn write_failure(lines: &mut Lines, client: &mut Client, asked: &Asked, target: 
     }
 }
 
-/// Returns a request with its operation, or `None` if the operation is not logged.
+/// Pairs a request with its opcode. Returns `None` if the operation is not audited.
 fn logged(frame: RequestFrame<'_>) -> Option<(OpCode, RequestFrame<'_>)> {
     let op = OpCode::from_i32(frame.op)?;
     operation(op).and(Some((op, frame)))
 }
 
-/// Returns the name of an operation in the audit log, or `None` if the operation is not logged.
+/// Returns an operation's name as shown in the audit log, or `None` if the operation is not audited.
 const fn operation(op: OpCode) -> Option<&'static str> {
     Some(match op {
         OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => "create",
@@ -291,13 +291,13 @@ mod tests {
         Txn::Delete { path: path.into() }
     }
 
-    /// Applies the transaction of a request that was refused.
+    /// Applies the transaction for a refused request.
     fn refuse(bench: &mut Bench, xid: i32) {
         let err = ErrorCode::NoNode.code();
         apply_as(bench, xid, OpCode::Error, Txn::Error { err }, &Outcome::Error(err));
     }
 
-    /// Returns the level and the fields of all lines since the last call, without the session.
+    /// Returns the level and fields of each line written since the last call, omitting the session.
     fn lines(bench: &mut Bench) -> Vec<String> {
         let mut text = Vec::new();
         bench.recorder.record(&bench.journal.take(), |lines| text.append(lines));

@@ -1,4 +1,4 @@
-//! Keeps track of the write requests that one session has in flight.
+//! Tracks one session's in-flight write requests.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,7 +22,7 @@ pub(super) struct Session {
     requests: VecDeque<Asked>,
     /// For each request, the part of its audit log line that names the node.
     targets: Vec<u8>,
-    /// Range in `targets` that belongs to the most recently removed request. The bytes before it are no longer needed.
+    /// The most recently removed request's range in `targets`. The bytes before it are no longer needed.
     target: Range<usize>,
     /// The client, with its identities as of the most recently removed request.
     client: Client,
@@ -41,7 +41,7 @@ pub(super) struct Asked {
     more: Option<Box<More>>,
 }
 
-/// Properties that only few requests have.
+/// Properties that few requests have.
 #[derive(Default)]
 struct More {
     /// The client's identities, if they have changed since the previous request.
@@ -57,7 +57,7 @@ impl Asked {
         self.has_path && !self.mode.is_some_and(CreateMode::is_sequential)
     }
 
-    /// Returns the create mode of the operation with the index `at` in a multi request.
+    /// Returns the create mode of the operation at index `at` in a multi request.
     pub(super) fn mode_in_multi(&self, at: usize) -> Option<CreateMode> {
         self.more.as_ref()?.modes.get(at).copied().flatten()
     }
@@ -80,7 +80,7 @@ impl Session {
         self.requests.is_empty()
     }
 
-    /// Adds a write request of a client with the identities `ids`.
+    /// Adds a write request from a client whose identities are `ids`.
     pub(super) fn add(&mut self, ids: &Arc<[Id]>, op: OpCode, frame: &RequestFrame<'_>) {
         let mut more: Option<Box<More>> = None;
         if !Arc::ptr_eq(&self.ids, ids) {
@@ -134,7 +134,7 @@ impl Session {
         Some(asked)
     }
 
-    /// Frees the memory of targets that are no longer needed.
+    /// Frees the memory held by targets that are no longer needed.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {
@@ -150,7 +150,7 @@ impl Session {
     }
 }
 
-/// Reads the create mode of each operation of a multi request; `None` for operations other than create.
+/// Reads the create mode of each operation in a multi request; `None` for operations other than create.
 fn read_modes(body: &[u8]) -> Result<Vec<Option<CreateMode>>, DecodeError> {
     let multi = MultiRequest::decode(OpCode::Multi, &mut Reader::new(body))?;
     let mode = |op: &MultiOp<'_>| match op {

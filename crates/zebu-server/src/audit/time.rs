@@ -1,4 +1,4 @@
-//! The time at the start of each line.
+//! The timestamp at the start of each audit log line.
 
 use std::io::Write;
 
@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use zebu_proto::WallMillis;
 
-/// Length of the text, for example `2026-12-20 06:02:26,140`.
+/// Length of a formatted timestamp such as `2026-12-20 06:02:26,140`.
 pub(super) const TIME_BYTES: usize = 23;
 
 /// A formatted timestamp. Cached because most lines have the same timestamp as the previous line.

@@ -5,7 +5,7 @@
 use super::table::Key;
 use super::value::Set;
 
-/// Description of a key for operators.
+/// An operator-facing description of a key.
 struct About {
     name: &'static str,
     meaning: &'static str,
@@ -26,7 +26,7 @@ pub(super) struct DefaultOfJava {
     pub(super) key: &'static str,
     pub(super) zebu: &'static str,
     pub(super) java: &'static str,
-    /// Whether the key affects only members of an ensemble.
+    /// Whether the key affects only ensemble members.
     pub(super) is_of_ensemble: bool,
 }
 
@@ -195,7 +195,7 @@ static ABOUT: &[About] = &[
         "tokens",
         "tokens that a session takes when its client reconnects",
     ),
-    // Kinds of nodes
+    // Node types
     about(
         "extendedTypesEnabled",
         "true: clients can create nodes with a time to live",
@@ -267,7 +267,7 @@ static ABOUT: &[About] = &[
         "hours",
         "interval at which old snapshots and logs are deleted; 0: never",
     ),
-    // Servers of the ensemble
+    // Ensemble members
     about(
         "server.N",
         "member N of the ensemble: host:quorumPort:electionPort:role;clientPort",
@@ -575,7 +575,7 @@ static ABOUT: &[About] = &[
     ),
 ];
 
-/// Keys for TLS, without the prefix that selects the port.
+/// TLS keys, without the prefix that selects the port.
 static ABOUT_TLS: &[About] = &[
     about("need.client.auth", "true: clients must present a certificate"),
     about("want.client.auth", "true: clients are asked for a certificate"),

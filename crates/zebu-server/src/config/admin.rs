@@ -1,13 +1,13 @@
-//! Settings of the admin server.
+//! Admin server settings.
 
 /// Settings for the admin server, which offers administration and monitoring over HTTP (`admin.*`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admin {
-    /// Whether there is an admin server (`admin.enableServer`).
+    /// Whether the admin server is enabled (`admin.enableServer`).
     pub enabled: bool,
     /// Address or host name to listen on (`admin.serverAddress`).
     pub address: String,
-    /// Port to listen on (`admin.serverPort`). For port 0, the system selects a free port.
+    /// Port to listen on (`admin.serverPort`). If 0, the system picks a free port.
     pub port: u16,
     /// Path under which the commands are available (`admin.commandURL`), without a trailing slash.
     pub command_url: String,
@@ -29,7 +29,7 @@ pub struct Admin {
 }
 
 impl Default for Admin {
-    /// Defaults of Java ZooKeeper 3.9. Source: `JettyAdminServer`.
+    /// Java ZooKeeper 3.9's defaults. Source: `JettyAdminServer`.
     fn default() -> Self {
         Self {
             enabled: true,
@@ -48,8 +48,8 @@ impl Default for Admin {
 }
 
 impl Admin {
-    /// Returns whether the port accepts TLS. For TLS, the port uses the keys and certificates for connections between
-    /// servers (`ssl.quorum.*`).
+    /// Returns whether the admin port accepts TLS. If it does, it uses the server-to-server keys and certificates
+    /// (`ssl.quorum.*`).
     #[must_use]
     pub const fn accepts_tls(&self) -> bool {
         self.force_https || self.port_unification

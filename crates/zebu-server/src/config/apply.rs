@@ -179,7 +179,7 @@ impl Draft {
     }
 }
 
-/// Formats a limit for users. 0 means that there is no limit.
+/// Formats a limit for display. 0 means no limit.
 fn limit(count: u64) -> String {
     match count {
         0 => "no limit".to_owned(),
@@ -187,7 +187,7 @@ fn limit(count: u64) -> String {
     }
 }
 
-/// Parses `true` or `false` in any letter case.
+/// Parses `true` or `false`, ignoring case.
 ///
 /// Source: `QuorumPeerConfig.parseBoolean`.
 fn flag(text: &str) -> Option<bool> {

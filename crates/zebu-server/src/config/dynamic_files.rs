@@ -1,4 +1,4 @@
-//! Files that the server writes when the members of the ensemble change.
+//! Files that the server writes when the ensemble's membership changes.
 //!
 //! | File | Contents |
 //! |---|---|
@@ -6,15 +6,15 @@
 //! | `zoo.cfg.dynamic.next` | the latest proposed list with its version, until it is known to be committed |
 //! | `zoo.cfg.bak` | the original `zoo.cfg`, which still contains the list of servers |
 //!
-//! Each file is written under a temporary name, synced and renamed. Then the directory is synced. `zoo.cfg` may contain
-//! passwords, so its backup and its new version have the owner and the permissions of the original.
+//! Each file is written under a temporary name, synced and renamed, and then the directory is synced. `zoo.cfg` may
+//! contain passwords, so its backup and its new version keep the original's owner and permissions.
 //!
 //! The member lists never contain TLS client addresses, because Java servers reject a `server.N` line with a second
 //! semicolon. When the list moves out of `zoo.cfg`, the server keeps its own TLS client address in `zoo.cfg` as
 //! `secureClientPort` and `secureClientPortAddress`.
 //!
 //! A server may lack permission to write next to its `zoo.cfg`, for example if the file is mounted into a container.
-//! Java ZooKeeper then logs an error and uses the old list after the next start, which can split an ensemble into two.
+//! Java ZooKeeper then logs an error and reverts to the old member list on restart, which can split an ensemble in two.
 //! zebu keeps the lists in the data directory instead:
 //!
 //! | File | Contents |
@@ -44,19 +44,19 @@ fn in_data_dir(config_file: &Path, data_dir: &Path, suffix: &str) -> PathBuf {
     beside(&data_dir.join(config_file.file_name().unwrap_or_default()), suffix)
 }
 
-/// Returns the two possible paths for the latest proposed list of members: next to `zoo.cfg`, or in the data directory.
+/// Returns the two possible paths for the latest proposed member list: next to `zoo.cfg`, or in the data directory.
 pub(super) fn next(config_file: &Path, data_dir: &Path) -> [PathBuf; 2] {
     [beside(config_file, NEXT), in_data_dir(config_file, data_dir, NEXT)]
 }
 
 const NEXT: &str = ".dynamic.next";
 
-/// Returns the path for the committed list of members if the server cannot write next to `zoo.cfg`.
+/// Returns the path where the committed member list is stored if the server cannot write next to `zoo.cfg`.
 pub(super) fn kept(config_file: &Path, data_dir: &Path) -> PathBuf {
     in_data_dir(config_file, data_dir, ".dynamic.kept")
 }
 
-/// Prepares the files that store the list of members. Called when a member of an ensemble starts.
+/// Prepares the files that store the member list. Called when an ensemble member starts.
 ///
 /// # Errors
 /// If a file cannot be read or written.
@@ -64,8 +64,8 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
     let ensemble = &config.ensemble;
     if ensemble.reconfig_enabled && ensemble.dynamic_config_file.is_none() {
         match back_up(config_file) {
-            // Ignore the failed backup: a server that cannot write a file here cannot change `zoo.cfg` either, so no
-            // backup is needed.
+            // Ignore the failed backup: a server that cannot write next to `zoo.cfg` cannot change `zoo.cfg` either, so
+            // no backup is needed.
             Err(error) if is_read_only(&error) => {}
             result => result?,
         }
@@ -85,7 +85,7 @@ fn is_read_only(error: &io::Error) -> bool {
     matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem | ResourceBusy)
 }
 
-/// Copies `zoo.cfg` to a backup before the list of members is moved to a separate file.
+/// Backs up `zoo.cfg` before the member list is moved to a separate file.
 fn back_up(config_file: &Path) -> io::Result<()> {
     replace(&beside(config_file, ".bak"), &fs::read(config_file)?, Some(config_file))
 }
@@ -111,7 +111,7 @@ pub(crate) fn remove_next(config_file: &Path, data_dir: &Path) -> io::Result<()>
     next(config_file, data_dir).iter().try_for_each(|next| remove(next))
 }
 
-/// Saves the committed list of members in a file, and adds the path of this file to `zoo.cfg`.
+/// Saves the committed member list to a file and adds that file's path to `zoo.cfg`.
 ///
 /// # Errors
 /// If a file cannot be read or written.
@@ -164,7 +164,7 @@ fn write_beside(config_file: &Path, config: &Config, list: &QuorumConfig, own: S
         secure_client: config.ensemble.secure_client_of(own),
     };
     let edited = moved.edit(&editable(fs::read(config_file)?)).map_err(|bad| {
-        // The file was valid when this server started, so it must have been changed since then.
+        // `zoo.cfg` was valid at startup, so it must have been changed since.
         let what = format!(
             "line {} was changed since this server started and has a \\u without four digits",
             bad.line
@@ -189,11 +189,11 @@ pub(super) fn sorted_lines(config: &QuorumConfig) -> String {
 
 /// A member list that was moved from `zoo.cfg` to a separate file, with the details needed to update `zoo.cfg`.
 struct Moved<'a> {
-    /// Path of the new file that contains the list of members.
+    /// Path of the new member list file.
     list: &'a Path,
-    /// Whether the new file contains the client port of this server.
+    /// Whether the new file contains this server's client port.
     has_client_port: bool,
-    /// The file from which this server read the list of members when it started; `None` if the list was in `zoo.cfg`.
+    /// The file from which this server read the member list at startup; `None` if the list was in `zoo.cfg`.
     listed_in: Option<&'a Path>,
     /// This server's TLS client address, from the member list it started with.
     secure_client: Option<&'a HostPort>,
@@ -207,8 +207,8 @@ impl Moved<'_> {
     fn edit(&self, bytes: &[u8]) -> Result<Vec<u8>, BadEscape> {
         let pairs = properties::parse(&Text::decode(bytes.to_vec()).whole())?;
         let listed_in = last(&pairs, "dynamicConfigFile").map(Path::new);
-        // After the first membership change, `zoo.cfg` already contains the address for TLS clients. Do not overwrite
-        // it, because an operator may have edited it for the next start.
+        // After the first membership change, `zoo.cfg` already contains the TLS client address. Do not overwrite it,
+        // because an operator may have edited it in preparation for a restart.
         let secure_client = self.secure_client.filter(|_| listed_in == self.listed_in);
         let is_moved = |key: &str| match key {
             "clientPort" | "clientPortAddress" => self.has_client_port,
@@ -237,10 +237,10 @@ mod tests {
     use super::*;
     use crate::config::{Listen, Notice, NoticeKind, SystemProperties, reading};
 
-    /// No file can be created in this directory.
+    /// A path in a directory where no files can be created.
     const READ_ONLY: &str = "/sys/zoo.cfg";
 
-    /// A directory with the `zoo.cfg` and the data of server 1.
+    /// A directory containing server 1's `zoo.cfg` and data.
     struct Home(tempfile::TempDir);
 
     impl Home {
@@ -438,7 +438,7 @@ mod tests {
                 assert_eq!((second.client, second.secure_client), (first.client, expected), "{own}");
                 assert_eq!(second.ensemble.membership.version.0, 0x1b);
 
-                // An operator changes the port for the next start while the server is still running.
+                // While the server is still running, an operator changes the port in preparation for a restart.
                 let text = fs::read_to_string(home.file()).unwrap();
                 fs::write(home.file(), text.replace("Port=2281", "Port=2291")).unwrap();
                 write_committed(&home.file(), &kept, &heard("1c"), Sid(1)).unwrap();
@@ -481,7 +481,7 @@ mod tests {
         }
     }
 
-    /// All members are restarted one after the other with an edited list, and receive the old list from each other.
+    /// The members go through a rolling restart with an edited list, and receive the old list from each other.
     #[test]
     fn edited_list_in_a_read_only_file_takes_effect_after_a_rolling_restart() {
         let home = Home::new();

@@ -1,4 +1,4 @@
-//! Errors in a configuration.
+//! Configuration errors.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,23 +15,23 @@ pub enum ConfigError {
     /// A file cannot be read.
     #[error("{}: cannot be read: {source}{}", OneLine(path.display()), remedy(source))]
     Read {
-        /// Path of the file, as given by the user.
+        /// The file's path, as given by the user.
         path: PathBuf,
         /// Error reported by the operating system.
         source: io::Error,
     },
-    /// The file is too large for a configuration file, so the path is probably wrong.
+    /// The file is too large to be a configuration file, so the path is probably wrong.
     #[error("{}: longer than {max_bytes} bytes; is it a configuration file?", OneLine(path.display()))]
     TooLong {
-        /// Path of the file, as given by the user.
+        /// The file's path, as given by the user.
         path: PathBuf,
-        /// Maximum length of the file.
+        /// Maximum file size.
         max_bytes: u64,
     },
     /// A line has invalid syntax.
     #[error("{place}: \\u needs four hexadecimal digits; write \\\\ for a backslash")]
     Escape {
-        /// Where the line is.
+        /// Location of the invalid line.
         place: Place,
     },
     /// A value is invalid, or contradicts another value.
@@ -59,7 +59,7 @@ pub enum ConfigError {
     /// A required key is missing, but the file contains an unknown key with a similar name.
     #[error("{place}: unknown key {written:?}; did you mean {key:?}? It is missing: {why}")]
     Misspelt {
-        /// Where the unknown key is written.
+        /// Where the unknown key appears.
         place: Place,
         /// The unknown key.
         written: String,
@@ -102,12 +102,12 @@ pub enum ConfigError {
         /// Error reported by the operating system.
         source: io::Error,
     },
-    /// The list of servers is invalid.
+    /// The member list is invalid.
     #[error("{}: the list of servers is invalid: {}", OneLine(path.display()), OneLine(why))]
     Membership {
-        /// The file that contains the list.
+        /// The file that contains the member list.
         path: PathBuf,
-        /// The error in the list.
+        /// What is wrong with the member list.
         why: String,
     },
     /// The member list does not contain this server's id.
@@ -118,21 +118,21 @@ pub enum ConfigError {
         OneLine(list.display())
     )]
     NotInList {
-        /// The file `myid`.
+        /// The `myid` file.
         my_id: PathBuf,
-        /// This server's number, from `myid`.
+        /// This server's id, from `myid`.
         sid: Sid,
-        /// The file that contains the list of servers.
+        /// The file that contains the member list.
         list: PathBuf,
-        /// The numbers of the servers in the list.
+        /// The server ids in the member list.
         members: String,
     },
-    /// The file `myid` does not contain a valid server id.
+    /// The `myid` file does not contain a valid server id.
     #[error("{}: {content:?} is not a server id; allowed: one whole number, 1 to 255", OneLine(path.display()))]
     MyId {
         /// Path of `myid`.
         path: PathBuf,
-        /// The first line of the file, shortened.
+        /// The first line of `myid`, truncated.
         content: String,
     },
     /// A security feature is enabled, but the configuration does not name a file that the feature needs.

@@ -1,4 +1,4 @@
-//! Explains each setting of a configuration, for `zebu check-config`.
+//! Explains each configuration setting, for `zebu check-config`.
 //!
 //! The configuration is loaded by the same code as in [`Config::load`]. This module only collects the results: each
 //! setting's effective value and notices.
@@ -23,8 +23,8 @@ use super::text::TextFile;
 /// line break.
 #[derive(Debug)]
 pub struct Explanation {
-    /// All settings that a server reads when it starts: from `zoo.cfg`, the separate file with the list of servers,
-    /// `myid`, the shell files, environment variables and arguments.
+    /// All settings that a server reads at startup: from `zoo.cfg`, the separate member list file, `myid`, the shell
+    /// files, environment variables and arguments.
     pub settings: Vec<ExplainedSetting>,
     /// Notices that do not belong to a single setting.
     pub notices: Vec<Notice>,
@@ -36,11 +36,11 @@ pub struct Explanation {
     pub config: Option<Config>,
 }
 
-/// A setting, with its effect.
+/// A setting and its effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExplainedSetting {
-    /// Where the setting is written.
+    /// Where the setting appears.
     pub place: Place,
     /// Name of the key or system property, as written by the user.
     pub key: String,
@@ -65,7 +65,7 @@ pub enum SettingState {
     InForce,
     /// The setting has no effect, for example because the key is unknown or the value is invalid.
     Ignored,
-    /// Another value of the same key takes effect.
+    /// Another value for the same key takes precedence.
     Overridden,
     /// The server refuses to start because of this setting.
     Refused,
@@ -137,9 +137,9 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
     let is_secret = row.is_none_or(Key::is_secret);
     let state = match row.map(|row| &row.meaning) {
         Some(_) if !has_effect => SettingState::Overridden,
-        // The ensemble has changed since `zoo.cfg` was written, so the server uses its saved list of servers.
+        // The membership has changed since `zoo.cfg` was written, so the server uses its saved member list.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
-        // An unsupported setting counts as in force if zebu already behaves the way its value asks. Any other value
+        // An unsupported setting counts as in force if zebu already behaves as the value specifies. Any other value
         // gets a notice later, which changes the state to `Ignored`.
         Some(Meaning::Used(_) | Meaning::Membership | Meaning::NotYet { .. }) => SettingState::InForce,
         Some(Meaning::Nothing { .. } | Meaning::DeadSpelling(_)) | None => SettingState::Ignored,
@@ -214,7 +214,7 @@ fn on_java(row: &Key, written: &Written) -> Option<String> {
     }
 }
 
-/// Returns the explanation of the server id, which is read from the file `myid`.
+/// Explains the server id, which is read from the `myid` file.
 fn own_number(draft: &Draft) -> Option<ExplainedSetting> {
     let sid = draft.config.server_id?.to_string();
     Some(ExplainedSetting {
@@ -232,7 +232,7 @@ fn own_number(draft: &Draft) -> Option<ExplainedSetting> {
     })
 }
 
-/// Returns the settings from the separate file that contains the list of servers, if there is one.
+/// Returns the settings from the separate member list file, if there is one.
 fn separate_list(draft: &Draft) -> Vec<ExplainedSetting> {
     let dynamic = draft.config.ensemble.dynamic_config_file.as_ref();
     let Some(path) = draft.kept_list.as_ref().or(dynamic) else {
@@ -317,7 +317,7 @@ fn find<'s>(settings: &'s mut [ExplainedSetting], place: &Place, key: &str) -> O
     settings.get_mut(index)
 }
 
-/// Looks up a key or system property in the table of keys. Accepts every spelling that the server recognizes.
+/// Looks up a key or system property in the key table. Accepts every spelling that the server recognizes.
 fn row_of(written: &str) -> Option<&'static Key> {
     let row = table::by_key(written).or_else(|| match table::by_property(written)? {
         (Found::Exact(row) | Found::OtherForm(row), _) => Some(row),

@@ -1,4 +1,4 @@
-//! Data directories: detects names that look like mistakes, and directories that are configured under two paths.
+//! Detects data directory names that look like mistakes, and directories that are configured under two paths.
 //!
 //! Java creates a directory even if its name has a typo. zebu must find the data there when it replaces a Java server,
 //! so it uses the name as written and adds a notice about what looks wrong.
@@ -61,7 +61,8 @@ pub(super) fn find(
     }
 }
 
-/// Returns why the name of a directory looks like a mistake, if it does. `written` is the original line in the file.
+/// If a directory name looks like a mistake, returns the reason. `written` is the original line in the configuration
+/// file.
 fn strangeness(value: &str, written: Option<&str>) -> Option<&'static str> {
     if has_comment(value) {
         Some("a comment needs a line of its own")

@@ -30,7 +30,7 @@ impl Ensemble {
 }
 
 impl Draft {
-    /// Reads the list of ensemble members from `zoo.cfg`, or from the dynamic configuration file that `zoo.cfg` names.
+    /// Reads the member list from `zoo.cfg`, or from the dynamic configuration file that `zoo.cfg` names.
     pub(super) fn finish_membership(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let several = self.config.ensemble.multi_address;
         let mut membership = QuorumConfig::default();
@@ -38,8 +38,8 @@ impl Draft {
         for (key, setting) in settings.in_order() {
             if matches!(setting.row.meaning, Meaning::Membership) {
                 match dynamic_file {
-                    // Like Java, ignore the key `version`: the version of the list is part of the name of the dynamic
-                    // configuration file.
+                    // Like Java, ignore the `version` key: the list's version is part of the dynamic configuration
+                    // file's name.
                     Some(_) if key == "version" => {}
                     Some(_) => return Err(setting.refuse("nothing, because dynamicConfigFile contains the list")),
                     None => add_line(&mut membership, key, &setting.value, several)
@@ -177,7 +177,7 @@ impl Draft {
         }
     }
 
-    /// Sets the role of this server. The role in the list of members has priority over `peerType`.
+    /// Sets this server's role. The role in the member list overrides `peerType`.
     ///
     /// Source: `QuorumPeerConfig.setupPeerType`.
     pub(super) fn finish_role(&mut self, settings: &Settings) {
@@ -206,8 +206,8 @@ impl Draft {
             if config.client.is_some() || config.secure_client.is_some() {
                 return Ok(());
             }
-            // If the list of members contains client ports, the actual mistake may be a missing or wrong `myid`. In
-            // this case, `own_id` returns a more helpful error.
+            // If the member list contains client ports, the real mistake may be a missing or wrong `myid`. In that
+            // case, `own_id` returns a more helpful error.
             let mut members = config.ensemble.membership.members.values();
             if members.any(|member| member.client.is_some()) {
                 self.own_id()?;
@@ -273,9 +273,9 @@ impl Draft {
         })
     }
 
-    /// Returns the error for a member of an ensemble whose data directory has no file `myid`.
+    /// Returns the error for an ensemble member whose data directory has no `myid` file.
     fn missing_my_id(&self) -> ConfigError {
-        // If the name of the directory looks like a mistake, the file is probably in the directory that the user meant.
+        // If the directory name looks like a mistake, `myid` is probably in the directory that the user meant.
         let strange = self.notices.iter().find_map(|notice| match &notice.kind {
             NoticeKind::StrangeDirectory {
                 key: key @ "dataDir",
@@ -300,7 +300,7 @@ impl Draft {
         })
     }
 
-    /// Returns the file and line that set a key in the list of members.
+    /// Returns the file and line that set a key in the member list.
     fn list_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.kept_list {
             Some(path) => Place::File {
@@ -323,7 +323,7 @@ impl Draft {
         }
     }
 
-    /// Returns the path of the file from which the list of members was read.
+    /// Returns the path of the file that the member list was read from.
     fn list_path(&self) -> PathBuf {
         let dynamic = self.config.ensemble.dynamic_config_file.as_ref();
         self.kept_list
@@ -335,7 +335,7 @@ impl Draft {
     }
 }
 
-/// Adds a line to the list of members. If the line is invalid, the error describes the allowed values.
+/// Adds a line to the member list. If the line is invalid, the error describes the allowed values.
 fn add_line(membership: &mut QuorumConfig, key: &str, value: &str, several_addresses: bool) -> Result<(), String> {
     if !key.starts_with("server.") {
         return membership.add(key, value);
@@ -371,8 +371,8 @@ fn without_empty_parts(line: &str) -> String {
     format!("{};{}", servers.join("|"), clients.join(";"))
 }
 
-/// Parses a line of the dynamic configuration file, and adds its setting to `membership`. The file may contain only the
-/// settings `server.N`, `group.N` and `weight.N`. The version of the member list is at the end of the file's name.
+/// Parses a line of the dynamic configuration file and adds its setting to `membership`. The file may contain only
+/// `server.N`, `group.N` and `weight.N` settings. The member list's version is at the end of the file name.
 fn add_dynamic_line(membership: &mut QuorumConfig, path: &Path, pair: &Pair, several: bool) -> Result<(), ConfigError> {
     let refuse = |allowed: String| ConfigError::Value {
         place: Place::File {
@@ -394,8 +394,8 @@ fn add_dynamic_line(membership: &mut QuorumConfig, path: &Path, pair: &Pair, sev
     }
 }
 
-/// Reads a list of members that was saved after a membership change, with its version. Also returns the list from
-/// `zoo.cfg` that the saved list replaces.
+/// Reads a member list that was saved after a membership change, along with its version. Also returns the `zoo.cfg`
+/// list that it supersedes.
 fn read_changed(
     path: &Path,
     several: bool,
@@ -427,8 +427,8 @@ fn read_changed(
     Ok((membership, replaced))
 }
 
-/// Returns the version in the name of a dynamic configuration file: the hexadecimal number after the last dot, or 0 if
-/// there is none.
+/// Returns the version in a dynamic configuration file's name: the hexadecimal number after the last dot, or 0 if there
+/// is none.
 ///
 /// Source: `QuorumPeerConfig.getVersionFromFilename`.
 fn version_of(path: &Path) -> ConfigVersion {
@@ -464,7 +464,7 @@ fn read_my_id(data_dir: &Path, is_alone: bool) -> Result<Option<Sid>, ConfigErro
     }
 }
 
-/// This server's line in the list of servers.
+/// This server's line in the member list.
 struct OwnLine<'a> {
     place: Place,
     key: &'a str,
@@ -486,7 +486,7 @@ impl OwnLine<'_> {
         })
     }
 
-    /// Returns the error for a line that contradicts the address in the setting `key`.
+    /// Returns the error for a `server.N` line that conflicts with the address set by `key`.
     fn refuse(&self, configured: Listen, key: &str) -> ConfigError {
         ConfigError::Value {
             place: self.place.clone(),

@@ -8,7 +8,7 @@ use super::tls::TlsDraft;
 /// Settings for the Prometheus metrics. They do not affect the four-letter command `mntr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Metrics {
-    /// Whether the ports for Prometheus are open (`metricsProvider.className`).
+    /// Whether the Prometheus ports are enabled (`metricsProvider.className`).
     pub is_enabled: bool,
     /// Port for plain HTTP (`metricsProvider.httpPort`, `metricsProvider.httpHost`).
     pub http: Option<Listen>,
@@ -27,15 +27,15 @@ pub struct Metrics {
 /// ZooKeeper release whose metric names are used for Prometheus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MetricNames {
-    /// Release 3.9 and earlier ones.
+    /// Release 3.9 and earlier.
     #[default]
     Release39,
-    /// Release 3.10, in which the names of counters end with `_total`.
+    /// Release 3.10, in which counter names end in `_total`.
     Release310,
 }
 
 impl Metrics {
-    /// Default of `metricsProvider.httpPort`.
+    /// Default for `metricsProvider.httpPort`.
     pub(super) const HTTP_PORT: u16 = 7000;
 }
 
@@ -59,7 +59,7 @@ impl Default for Metrics {
     }
 }
 
-/// Do not check the host names in the certificates of clients that read the metrics.
+/// Skips host name verification for the certificates of clients that scrape metrics.
 pub(super) const ANY_CLIENT: HostNames = HostNames {
     of_servers: Mismatch::Ignored,
     of_clients: Mismatch::Ignored,

@@ -1,8 +1,8 @@
 //! The server's configuration: `zoo.cfg`, system properties and defaults.
 //!
-//! A `zoo.cfg` written for a Java server means the same to zebu. A line in `zoo.cfg` overrides a system property, which
+//! zebu interprets a `zoo.cfg` the same way a Java server does. A line in `zoo.cfg` overrides a system property, which
 //! overrides the default. Java has the same precedence, because it turns unknown lines into system properties that
-//! replace any set with `-D`. System properties come from `-D`, and from the variables and shell files that Java's
+//! override any set with `-D`. System properties come from `-D`, and from the variables and shell files that Java's
 //! start scripts read ([`SystemProperties`]).
 //!
 //! * An unknown key never prevents startup. It produces a [`Notice`] with the line and the closest known key.
@@ -11,7 +11,7 @@
 //!   notice.
 //! * A setting that zebu does not support yet causes a notice. It is always safe to start without such a setting.
 //!
-//! Deviations from Java ZooKeeper 3.9, with their reasons:
+//! Deviations from Java ZooKeeper 3.9, and the reasons for them:
 //!
 //! * The file may be encoded in UTF-8, UTF-16 or ISO 8859-1, since editors use all three. Java reads every file as ISO
 //!   8859-1 and may therefore have created a data directory with another name; zebu finds this directory

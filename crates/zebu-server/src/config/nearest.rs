@@ -1,7 +1,7 @@
 //! Finds the known name that is most similar to an unknown, probably misspelled name.
 
-/// Maximum length of a name to compare. Comparing longer names would take too long, because the time grows with the
-/// square of the length. No known key has more than 60 characters.
+/// Maximum length of a name to compare. Longer names would take too long, because the comparison takes quadratic time.
+/// No known key has more than 60 characters.
 const NAME_CHARS_MAX: usize = 80;
 
 /// Returns the candidate with the smallest edit distance to `name`; the first one wins a tie. Returns `None` if the

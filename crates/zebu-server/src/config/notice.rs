@@ -8,14 +8,14 @@ use super::one_line::{OneLine, without_password};
 /// Where a setting comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
-    /// A line of `zoo.cfg` or of the dynamic file.
+    /// A line in `zoo.cfg` or the dynamic configuration file.
     File {
-        /// Path of the file, as given by the user.
+        /// The file's path, as given by the user.
         path: PathBuf,
         /// Line number, starting from 1.
         line: u32,
     },
-    /// The option `-D` on the command line.
+    /// A `-D` option on the command line.
     Argument,
     /// An environment variable with JVM options.
     Variable(&'static str),
@@ -39,20 +39,20 @@ impl fmt::Display for Place {
 pub struct Notice {
     /// Where the setting comes from.
     pub place: Place,
-    /// Subject of the notice, with its details.
+    /// What the notice is about, with details.
     pub kind: NoticeKind,
 }
 
-/// Importance of a notice.
+/// A notice's severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// For information only: the server does what the file requires, or what Java ZooKeeper would do.
+    /// Informational: the server does what the configuration file says, or what Java ZooKeeper would do.
     Info,
     /// A setting is probably wrong, or does not have the intended effect.
     Warning,
 }
 
-/// Kind of a [`Notice`], with the details. Values that may be passwords are omitted.
+/// The kind of [`Notice`], with details. Values that may be passwords are omitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NoticeKind {
@@ -77,7 +77,7 @@ pub enum NoticeKind {
         /// Why the key has no effect.
         why: &'static str,
     },
-    /// Options that have a meaning only for a JVM.
+    /// Options that are meaningful only to a JVM.
     JvmOptions {
         /// The options as written, but without the values of system properties.
         options: Vec<String>,
@@ -97,7 +97,7 @@ pub enum NoticeKind {
         /// Why the file cannot be read.
         why: String,
     },
-    /// A string with JVM options contains an opening quote without a closing one.
+    /// A JVM option string contains an unclosed quote.
     OpenQuote,
     /// A misspelled key that appears in Java ZooKeeper's documentation. Java ignores the key; zebu treats it as the
     /// correct key.
@@ -111,10 +111,10 @@ pub enum NoticeKind {
     Repeated {
         /// The key.
         key: String,
-        /// Number of the line that takes effect.
+        /// Line number of the occurrence that takes effect.
         winner: u32,
     },
-    /// This setting is overridden by a setting with a higher priority, for example a line in `zoo.cfg`.
+    /// This setting is overridden by a higher-priority one, such as a line in `zoo.cfg`.
     Overridden {
         /// The overridden key or property.
         key: String,
@@ -134,7 +134,7 @@ pub enum NoticeKind {
         /// The key.
         key: String,
     },
-    /// The value is outside of the allowed range, and was corrected as in Java ZooKeeper.
+    /// The value was out of range and has been corrected, as in Java ZooKeeper.
     Corrected {
         /// The key.
         key: &'static str,
@@ -171,7 +171,7 @@ pub enum NoticeKind {
         /// The key.
         key: &'static str,
     },
-    /// The name of a directory looks like a mistake. It is used as written, as in Java ZooKeeper.
+    /// A directory name looks like a mistake. It is used as written, as in Java ZooKeeper.
     StrangeDirectory {
         /// The key.
         key: &'static str,
@@ -185,11 +185,11 @@ pub enum NoticeKind {
     DirectoryOfJava {
         /// The key.
         key: &'static str,
-        /// The directory with the data.
+        /// The directory that holds the data.
         path: PathBuf,
     },
-    /// The name of this directory is not ASCII. Java ZooKeeper would decode it differently, and would create a
-    /// directory with a different name.
+    /// The directory name is not ASCII. Java ZooKeeper would decode it differently and create a directory with a
+    /// different name.
     OtherNameOnJava {
         /// The key.
         key: &'static str,
@@ -207,27 +207,27 @@ pub enum NoticeKind {
     Utf16,
     /// A line contains a value but no key.
     NoKey,
-    /// `peerType` contradicts the list of servers.
+    /// `peerType` contradicts the member list.
     RoleDiffers {
         /// The role that the server uses.
         used: &'static str,
     },
     /// The data directory contains a saved member list. The server put it there after a membership change, because the
-    /// directory of `zoo.cfg` was not writable.
+    /// directory containing `zoo.cfg` was not writable.
     KeptList {
-        /// Whether the saved list is used. It is ignored if the list in `zoo.cfg` has been edited after the membership
+        /// Whether the saved list is used. It is ignored if the list in `zoo.cfg` has been edited since the membership
         /// change.
         is_in_force: bool,
     },
-    /// A membership change has moved the client port of this server. The server could not change `zoo.cfg`, which
-    /// contains the old address.
+    /// A membership change moved this server's client port. The server could not update `zoo.cfg`, which still contains
+    /// the old address.
     ClientPortMoved {
         /// The key with the old value.
         key: &'static str,
         /// The address that the server uses.
         used: String,
     },
-    /// A member of an ensemble has no client port.
+    /// An ensemble member has no client port.
     NoClientPort,
     /// The ensemble should have a different number of voters, usually an odd one.
     Voters {
@@ -246,7 +246,7 @@ impl Notice {
         }
     }
 
-    /// Returns the importance of the notice.
+    /// Returns the notice's severity.
     #[must_use]
     pub fn level(&self) -> Level {
         match &self.kind {
@@ -285,8 +285,8 @@ impl Notice {
 }
 
 impl NoticeKind {
-    /// Returns the key that the notice is about: either as written by the user, or its name in the table of keys.
-    /// Returns `None` if the notice concerns a file or the whole configuration.
+    /// Returns the key that the notice is about, either as the user wrote it or as named in the key table. Returns
+    /// `None` if the notice concerns a file or the whole configuration.
     pub(super) fn key(&self) -> Option<&str> {
         match self {
             Self::Unknown { key, .. }

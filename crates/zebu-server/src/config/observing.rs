@@ -1,4 +1,4 @@
-//! Settings for the server's log, the audit log and the export of OpenTelemetry spans.
+//! Settings for the server log, the audit log and OpenTelemetry span export.
 
 use std::path::{Path, PathBuf};
 
@@ -7,14 +7,14 @@ use tracing::level_filters::LevelFilter;
 /// Settings for the server's log, which is written by the program that hosts the server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Log {
-    /// Format of the lines (`log.format`).
+    /// Log line format (`log.format`).
     pub format: LogFormat,
     /// Minimum severity of logged events (`log.level`); `None` if the environment variable `RUST_LOG` determines the
     /// level.
     pub level: Option<LevelFilter>,
 }
 
-/// Format of the server's log.
+/// Server log format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LogFormat {
     /// Human-readable lines with `key=value` fields.
@@ -24,7 +24,7 @@ pub enum LogFormat {
     Json,
 }
 
-/// Settings for the export of OpenTelemetry spans.
+/// Settings for exporting OpenTelemetry spans.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Spans {
     /// URL to which spans are sent: `otlp.endpoint` followed by `/v1/traces`. `None` if spans are not exported.
@@ -57,8 +57,8 @@ pub(super) fn spans_endpoint(collector: &str) -> Option<String> {
 pub struct Audit {
     /// Whether the server writes an audit log (`audit.enable`).
     pub enabled: bool,
-    /// File for the audit log (`auditlog.file`). Relative paths are resolved against the directory `log.dir`. `None` if
-    /// the events are written to the server's ordinary log.
+    /// Audit log file (`auditlog.file`). Relative paths are resolved against `log.dir`. `None` if audit events go to
+    /// the server's regular log.
     pub file: Option<PathBuf>,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct ObservingDraft {
 }
 
 impl ObservingDraft {
-    /// If the path of the audit log is relative, prepends the directory `log.dir`.
+    /// Prepends `log.dir` to the audit log path if the path is relative.
     pub(super) fn finish(&self, audit: &mut Audit) {
         if let Some(file) = &mut audit.file {
             let dir = self.log_dir.as_deref().unwrap_or(Path::new("."));

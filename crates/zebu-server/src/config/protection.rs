@@ -1,9 +1,9 @@
-//! Checks the security settings: TLS and SASL for connections with clients and between servers, and mandatory
+//! Checks the security settings: TLS and SASL for client and server-to-server connections, and mandatory
 //! authentication.
 //!
-//! A server that ignored a security setting would be less protected than its operator believes. zebu therefore refuses
-//! to start if an enabled feature lacks a file that it needs. Settings that only configure a feature, such as the path
-//! of a key, cause a notice if the feature is disabled.
+//! A server that ignored a security setting would be less secure than its operator believes. zebu therefore refuses to
+//! start if an enabled feature lacks a file that it needs. Settings that only configure a feature, such as a key's
+//! path, produce a notice if the feature is disabled.
 
 use zebu_tls::ClientAuth;
 
@@ -103,7 +103,7 @@ impl Draft {
         let tls = &mut self.config.ensemble.tls.settings;
         *tls = quorum_tls.finish(tls, names);
         // Disable DIGEST-MD5 only if `fips-mode=true` is set explicitly. FIPS mode is the default in Java ZooKeeper,
-        // but up to 3.9, its servers accept DIGEST-MD5 even in this mode.
+        // but Java servers up to 3.9 accept DIGEST-MD5 even in that mode.
         self.config.sasl.digest_md5 = self.fips_mode != Some(true);
         if self.has_ensemble_scheme {
             self.config.auth.ensemble_names = Some(std::mem::take(&mut self.ensemble_names));
@@ -155,7 +155,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Checks that the settings for SASL between servers are consistent. Source: the end of
+    /// Checks that the server-to-server SASL settings are consistent. Source: the end of
     /// `QuorumPeerConfig.parseProperties`.
     fn check_quorum_sasl(&self, settings: &Settings) -> Result<(), ConfigError> {
         let sasl = &self.config.ensemble.sasl;
@@ -203,8 +203,8 @@ impl Draft {
         })
     }
 
-    /// Returns the line or system property that sets a key. Without `secureClientPort`, the `server.N` line of this
-    /// server sets the TLS port.
+    /// Returns the line or system property that sets a key. Without `secureClientPort`, the TLS port comes from this
+    /// server's `server.N` line.
     fn place_of_protection(&self, settings: &Settings, key: &str) -> Place {
         match settings.get(key) {
             Some(setting) => setting.place.clone(),

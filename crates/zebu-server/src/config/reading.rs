@@ -50,7 +50,7 @@ pub(super) struct Reading {
     pub(super) draft: Draft,
     pub(super) settings: Settings,
     file: Option<TextFile>,
-    /// Values in force, by key.
+    /// Effective values, by key.
     pub(super) in_force: BTreeMap<String, String>,
 }
 
@@ -95,7 +95,7 @@ impl Reading {
         errors
     }
 
-    /// Checks that the settings are consistent with each other, and reads the list of servers.
+    /// Checks that the settings are consistent with each other, and reads the member list.
     pub(super) fn finish(&mut self) -> Result<(), ConfigError> {
         self.draft.finish(&self.settings, self.file.as_ref())?;
         self.draft.sort_notices();
@@ -142,7 +142,7 @@ impl Draft {
         self.check_ensemble(settings)
     }
 
-    /// Sets the data directory and the log directory, which by default is the data directory.
+    /// Sets the data directory and the log directory. The log directory defaults to the data directory.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `VerifyingFileFactory`.
     fn finish_directories(&mut self, settings: &Settings, file: Option<&TextFile>) -> Result<(), ConfigError> {
@@ -163,7 +163,7 @@ impl Draft {
         Ok(())
     }
 
-    /// Sets the minimum and maximum session timeout, by default 2 and 20 ticks.
+    /// Sets the minimum and maximum session timeouts, which default to 2 and 20 ticks.
     fn finish_timeouts(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let tick_time_ms = self.config.tick_time_ms;
         let min_ms = self.min_session_timeout_ms.unwrap_or(tick_time_ms * 2);
@@ -236,7 +236,7 @@ impl Draft {
         }
     }
 
-    /// Sets the ports for Prometheus.
+    /// Sets the Prometheus ports.
     ///
     /// Source: `PrometheusMetricsProvider.configure`. Java ZooKeeper 3.9 has no HTTPS port. If two different ports are
     /// set, Java ZooKeeper 3.10 opens only the HTTPS port, but zebu opens both.
@@ -321,7 +321,7 @@ pub(super) fn beside(settings: &Settings, key: &str, allowed: String) -> ConfigE
     }
 }
 
-/// Returns the address to listen on, from the settings for port and host.
+/// Builds the listen address from the port and host settings.
 ///
 /// Source: `QuorumPeerConfig.parseProperties`.
 pub(super) fn listen(

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use zebu_store::{Disk as _, RealDisk};
 
-/// Returns `path` with `suffix` appended to the name of the file.
+/// Returns `path` with `suffix` appended to the file name.
 pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(suffix);
@@ -42,7 +42,7 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
         return File::create(path);
     };
     let model = fs::metadata(model)?;
-    // An interrupted process may have left the temporary file, and someone may still have it open for reading.
+    // An interrupted process may have left the temporary file behind, and someone may still have it open for reading.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -57,7 +57,7 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
 fn take_access(file: &File, model: &Metadata) {
     let (owner, group) = (model.uid(), model.gid());
     let has_group = fchown(file, Some(owner), Some(group))
-        // Only root can change the owner of a file, but a server can choose any group that it belongs to.
+        // Only root can change a file's owner, but the server can assign any group that it belongs to.
         .or_else(|_| fchown(file, None, Some(group)))
         .is_ok();
     let mode = match has_group {

@@ -1,7 +1,7 @@
-//! Groups of settings in a [`Config`](super::Config), with the defaults of Java ZooKeeper. The comment on each field
-//! names its key in `zoo.cfg`.
+//! Groups of settings in a [`Config`](super::Config), with Java ZooKeeper's defaults. Each field's comment names its
+//! key in `zoo.cfg`.
 //!
-//! A limit that is `None` does not apply.
+//! A limit of `None` means no limit.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -15,7 +15,7 @@ use super::security::{QuorumSasl, QuorumTls};
 /// An address to listen on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Listen {
-    /// Address of the interface; `None` for all interfaces, with IPv4 and IPv6.
+    /// Interface address; `None` for all interfaces, both IPv4 and IPv6.
     pub host: Option<IpAddr>,
     /// Port; 0 selects a free port.
     pub port: u16,
@@ -37,8 +37,8 @@ pub struct Sessions {
     pub min_timeout_ms: u32,
     /// Maximum session timeout, in milliseconds (`maxSessionTimeout`, by default 20 ticks).
     pub max_timeout_ms: u32,
-    /// Whether new sessions are local (`localSessionsEnabled`). A local session is known only to the server to which
-    /// the client is connected.
+    /// Whether new sessions are local (`localSessionsEnabled`). A local session is known only to the server that the
+    /// client is connected to.
     pub local: bool,
     /// Whether a local session becomes global when it creates its first ephemeral node
     /// (`localSessionsUpgradingEnabled`).
@@ -115,7 +115,7 @@ impl LargeRequests {
     pub(super) const MAX_BYTES_DEFAULT: u32 = 100 * 1024 * 1024;
 }
 
-/// Limits on the number of requests in flight, and rules for waiting requests (Java's `RequestThrottler`).
+/// Limits on the number of requests in flight, and rules for queued requests (Java's `RequestThrottler`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestThrottle {
     /// Maximum number of requests in flight; further requests wait (`request_throttle_max_requests`).
@@ -126,7 +126,7 @@ pub struct RequestThrottle {
     /// Whether a waiting request is dropped, and its connection closed, when the request becomes stale
     /// (`request_throttle_drop_stale`).
     pub drop_stale: bool,
-    /// Whether a request becomes stale once it has waited for longer than the timeout of its session
+    /// Whether a request becomes stale once it has waited longer than its session timeout
     /// (`request_stale_latency_check`).
     pub stale_latency_check: bool,
     /// How long a request may wait before it is refused with error −127, in milliseconds (`throttled_op_wait_time`).
@@ -169,8 +169,8 @@ pub struct ConnectionThrottle {
     /// (`connection_throttle_decrease_ratio`). The probability of refusing a connection falls only while the bucket is
     /// nearly full.
     pub decrease_ratio: f64,
-    /// Whether different kinds of sessions require different numbers of tokens (`connection_throttle_weight_enabled`).
-    /// If so, the size of the token bucket and the number of added tokens are multiplied by `global_session_weight`.
+    /// Whether different kinds of session cost different numbers of tokens (`connection_throttle_weight_enabled`). If
+    /// so, the bucket size and refill count are multiplied by `global_session_weight`.
     pub weight_enabled: bool,
     /// Token cost of a new global session (`connection_throttle_global_session_weight`).
     pub global_session_weight: u32,
@@ -225,13 +225,13 @@ pub struct Storage {
     pub max_write_queue_poll_time_ms: u64,
     /// Maximum number of writes that share one fsync (`maxBatchSize`).
     pub max_batch_size: Option<NonZeroU32>,
-    /// Compression of snapshots (`snapshot.compression.method`).
+    /// Snapshot compression method (`snapshot.compression.method`).
     pub snapshot_compression: SnapshotCompression,
     /// Whether the server loads a log even if there is no snapshot (`snapshot.trust.empty`).
     pub snapshot_trust_empty: bool,
     /// Whether a snapshot ends with the zxid of its last transaction (`serializeLastProcessedZxid.enabled`).
     pub serialize_last_processed_zxid: bool,
-    /// Whether the digest of the tree is computed, logged and compared (`digest.enabled`).
+    /// Whether the tree digest is computed, logged and compared (`digest.enabled`).
     pub digest: bool,
     /// Whether the transaction that closes a session also lists the nodes to delete (`closeSessionTxn.enabled`).
     pub close_session_txn: bool,
@@ -269,7 +269,7 @@ impl Default for Storage {
     }
 }
 
-/// Compression of new snapshots. The format of an existing snapshot is recognized by its file name.
+/// Compression method for new snapshots. An existing snapshot's format is determined from its file name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SnapshotCompression {
     /// `snapshot.ZXID`
@@ -306,7 +306,7 @@ pub struct Znodes {
     pub enforce_quota: bool,
     /// Whether clients can create TTL nodes (`extendedTypesEnabled`).
     pub extended_types: bool,
-    /// Whether the server recognizes TTL nodes in the format of ZooKeeper 3.5.3 (`emulate353TTLNodes`).
+    /// Whether the server recognizes TTL nodes in ZooKeeper 3.5.3's format (`emulate353TTLNodes`).
     pub emulate_353_ttl_nodes: bool,
     /// Settings for deleting empty container nodes and expired TTL nodes.
     pub container: ContainerSweep,
@@ -337,14 +337,14 @@ impl Default for ContainerSweep {
 /// Authentication and access control.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Auth {
-    /// Whether clients can authenticate with the scheme `digest` (`DigestAuthenticationProvider.enabled`).
+    /// Whether clients can authenticate with the `digest` scheme (`DigestAuthenticationProvider.enabled`).
     pub digest_enabled: bool,
-    /// Hash function for passwords of the scheme `digest` (`DigestAuthenticationProvider.digestAlg`).
+    /// Password hash function for the `digest` scheme (`DigestAuthenticationProvider.digestAlg`).
     pub digest_algorithm: DigestAlgorithm,
     /// Digest of the superuser's password (`DigestAuthenticationProvider.superDigest`). ACLs do not apply to the
     /// superuser.
     pub super_digest: Option<SuperDigest>,
-    /// SASL users to whom ACLs do not apply (`superUser`, `superUser.N`).
+    /// SASL users who are exempt from ACLs (`superUser`, `superUser.N`).
     pub super_users: Vec<String>,
     /// Whether ACLs may use the `x509` scheme even if this server has no TLS client port. Requires an `authProvider.N`
     /// line with Java's `X509AuthenticationProvider`. Other ensemble members may have a TLS port and forward their
@@ -357,9 +357,9 @@ pub struct Auth {
     /// Clients must authenticate with one of these schemes before sending requests (`enforce.auth.enabled`,
     /// `enforce.auth.schemes`); `None` if authentication is optional.
     pub enforced_schemes: Option<Vec<String>>,
-    /// Names of the ensemble (`ensembleAuthName`). A client that uses the scheme `ensemble` must send one of them; if
-    /// the list is empty, every name is accepted. `None` if the scheme is not available: it needs an `authProvider.N`
-    /// line with Java's `EnsembleAuthenticationProvider`.
+    /// Ensemble names (`ensembleAuthName`). A client that uses the `ensemble` scheme must send one of them; if the list
+    /// is empty, any name is accepted. `None` if the scheme is unavailable: it requires an `authProvider.N` line with
+    /// Java's `EnsembleAuthenticationProvider`.
     pub ensemble_names: Option<Vec<String>>,
     /// Whether a client may continue without authentication after a failed SASL login (`allowSaslFailedClients`).
     pub allow_sasl_failed_clients: bool,
@@ -386,7 +386,7 @@ impl Default for Auth {
     }
 }
 
-/// Hash function for passwords of the scheme `digest`. All servers of an ensemble must use the same function.
+/// Password hash function for the `digest` scheme. All servers in an ensemble must use the same one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are the documentation")]
 pub enum DigestAlgorithm {
@@ -403,7 +403,7 @@ pub enum DigestAlgorithm {
 }
 
 impl DigestAlgorithm {
-    /// Finds an algorithm by its Java name, such as `SHA1`, `SHA-1`, `SHA` or `SHA-256`. Letter case is ignored.
+    /// Finds an algorithm by its Java name, such as `SHA1`, `SHA-1`, `SHA` or `SHA-256`, ignoring case.
     pub(super) fn by_name(name: &str) -> Option<Self> {
         Some(match name.to_ascii_uppercase().as_str() {
             "MD5" => Self::Md5,
@@ -421,8 +421,7 @@ impl DigestAlgorithm {
     }
 }
 
-/// The superuser's digest: `super:` followed by the hash of the password. `Debug` hides the value to keep it out of
-/// logs.
+/// The superuser's digest: `super:` followed by the password hash. `Debug` hides the value to keep it out of logs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SuperDigest(String);
 
@@ -446,18 +445,18 @@ impl fmt::Debug for SuperDigest {
     }
 }
 
-/// Members of the ensemble, and settings for the communication between them.
+/// Ensemble members and the settings for communication between them.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Ensemble {
-    /// Members of the ensemble, with their groups and weights (`server.N`, `group.N`, `weight.N`).
+    /// Ensemble members, with their groups and weights (`server.N`, `group.N`, `weight.N`).
     pub membership: QuorumConfig,
-    /// The list of servers in `zoo.cfg`, or in the file that `zoo.cfg` names. `membership` differs from this list if
-    /// the ensemble has changed and this server could not save the new list next to `zoo.cfg`.
+    /// The member list in `zoo.cfg`, or in the file that `zoo.cfg` names. `membership` differs from this list if the
+    /// ensemble has changed and this server could not save the new list next to `zoo.cfg`.
     pub listed: QuorumConfig,
     /// A proposed membership change that was not known to be committed when the server stopped. It is read from the
     /// file whose name ends with `.dynamic.next`.
     pub last_seen: Option<QuorumConfig>,
-    /// Path of the file that contains the list of members, if `zoo.cfg` does not contain it (`dynamicConfigFile`).
+    /// Path of the member list file, if the list is not in `zoo.cfg` (`dynamicConfigFile`).
     pub dynamic_config_file: Option<PathBuf>,
     /// Whether a server runs standalone when it is the only one in the member list (`standaloneEnabled`). Otherwise, it
     /// runs as a one-member ensemble.
@@ -468,10 +467,10 @@ pub struct Ensemble {
     pub init_limit_ticks: Option<NonZeroU32>,
     /// Maximum time that a learner may lag behind its leader, in ticks (`syncLimit`).
     pub sync_limit_ticks: Option<NonZeroU32>,
-    /// Time limit for a leader to accept the connection of a learner, in ticks (`connectToLearnerMasterLimit`); `None`
-    /// for 1.5 s.
+    /// Time limit for a leader to accept a learner's connection, in ticks (`connectToLearnerMasterLimit`); `None` means
+    /// 1.5 s.
     pub connect_to_learner_master_limit_ticks: Option<NonZeroU32>,
-    /// This server's role in the list of servers. `peerType` has no effect on it, as in Java ZooKeeper.
+    /// This server's role in the member list. As in Java ZooKeeper, `peerType` has no effect on it.
     pub role: Role,
     /// Whether an observer writes a transaction log and snapshots (`syncEnabled`).
     pub sync_enabled: bool,
@@ -480,7 +479,7 @@ pub struct Ensemble {
     /// File that allows this server to continue alone in a two-voter ensemble (`oraclePath`). Permission is granted if
     /// the file begins with `1`. An external failure detector writes the file, and each server needs its own.
     ///
-    /// With this setting, acknowledged writes can be lost, which cannot happen in an ensemble of three servers:
+    /// With this setting, acknowledged writes can be lost in ways that are impossible in a three-server ensemble:
     ///
     /// * If both files begin with `1` while both servers are running but partitioned, both become leader. When they
     ///   reconnect, one server's writes are lost.
@@ -506,9 +505,9 @@ pub struct Ensemble {
     pub diff_syncs_max: u32,
     /// Number of transactions kept in memory to synchronize learners (`commitLogCount`, at least 500).
     pub commit_log_count: u32,
-    /// Size limit for transactions that a leader reads from disk for a learner, as a fraction of the size of the newest
-    /// snapshot (`snapshotSizeFactor`, up to 1). Above this limit, the leader sends the whole tree instead. 0 means no
-    /// limit; with a negative number, the leader never sends transactions from disk.
+    /// Size limit for transactions that a leader reads from disk for a learner, as a fraction of the newest snapshot's
+    /// size (`snapshotSizeFactor`, up to 1). Above this limit, the leader sends the whole tree instead. 0 means no
+    /// limit; a negative value means that the leader never sends transactions from disk.
     pub snapshot_size_factor: f64,
     /// Maximum random delay before an observer connects to the leader, or tries the followers again, in milliseconds
     /// (`observer.reconnectDelayMs`).
@@ -522,7 +521,7 @@ pub struct Ensemble {
     pub tls: QuorumTls,
     /// SASL between servers.
     pub sasl: QuorumSasl,
-    /// Intervals of election messages.
+    /// Resend intervals for election messages.
     pub notifications: Notifications,
 }
 
@@ -562,11 +561,10 @@ impl PeerConnections {
     pub(super) const CONNECT_TIMEOUT_MS_DEFAULT: u32 = 5000;
 }
 
-/// Intervals at which a server repeats its vote during an election.
+/// Intervals at which a server resends its vote during an election.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notifications {
-    /// How long a server waits before it resends its vote for the first time, in milliseconds
-    /// (`fastleader.minNotificationInterval`).
+    /// How long a server waits before first resending its vote, in milliseconds (`fastleader.minNotificationInterval`).
     pub interval_ms_min: u32,
     /// Maximum interval between resends of a vote, in milliseconds (`fastleader.maxNotificationInterval`). With Java's
     /// default of one minute, a server that was isolated for a long time may take a minute to rejoin its ensemble.
@@ -583,9 +581,9 @@ impl Default for Notifications {
 }
 
 impl Ensemble {
-    /// Default of `snapshotSizeFactor`.
+    /// Default for `snapshotSizeFactor`.
     pub(super) const SNAPSHOT_SIZE_FACTOR_DEFAULT: f64 = 0.33;
-    /// Minimum of `commitLogCount`.
+    /// Minimum value for `commitLogCount`.
     pub(super) const COMMIT_LOG_COUNT_MIN: u32 = 500;
 }
 
@@ -623,7 +621,7 @@ impl Default for Ensemble {
     }
 }
 
-/// Converts a limit from a configuration file, where 0 means that there is no limit.
+/// Converts a limit from a configuration file, where 0 means no limit.
 pub(super) const fn limit32(value: u32) -> Option<NonZeroU32> {
     NonZeroU32::new(value)
 }

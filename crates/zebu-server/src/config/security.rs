@@ -8,19 +8,19 @@ use std::path::PathBuf;
 use zebu_proto::Secret;
 use zebu_tls::{HostNames, Mismatch, TlsSettings};
 
-/// TLS on the client ports. The port [`Config::secure_client`](super::Config::secure_client) accepts only TLS.
+/// TLS on the client ports. The [`Config::secure_client`](super::Config::secure_client) port accepts only TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClientTls {
-    /// Whether the port [`Config::client`](super::Config::client) accepts both TLS and plain text
+    /// Whether the [`Config::client`](super::Config::client) port accepts both TLS and plain text
     /// (`client.portUnification`).
     pub port_unification: bool,
-    /// Keys, certificates and their verification (`ssl.*`).
+    /// Keys, certificates and verification settings (`ssl.*`).
     pub settings: TlsSettings,
     /// Maximum number of TLS handshakes in progress on one port (`netty.server.outstandingHandshake.limit`).
     pub handshakes_max: Option<NonZeroU32>,
 }
 
-/// TLS between servers: on the election port, the quorum port, and the port for observers.
+/// Server-to-server TLS, on the election, quorum and observer ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumTls {
     /// Whether this server uses TLS for outgoing connections (`sslQuorum`). If so, it also requires TLS on incoming
@@ -28,7 +28,7 @@ pub struct QuorumTls {
     pub enabled: bool,
     /// Whether this server accepts both TLS and plain text on connections from other servers (`portUnification`).
     pub port_unification: bool,
-    /// Keys, certificates and their verification (`ssl.quorum.*`).
+    /// Keys, certificates and verification settings (`ssl.quorum.*`).
     pub settings: TlsSettings,
     /// How long to wait for a connection's first bytes to detect TLS, in milliseconds
     /// (`ssl.quorum.handshakeDetectionTimeoutMillis`).
@@ -36,7 +36,7 @@ pub struct QuorumTls {
 }
 
 impl QuorumTls {
-    /// Default of `ssl.quorum.handshakeDetectionTimeoutMillis`.
+    /// Default for `ssl.quorum.handshakeDetectionTimeoutMillis`.
     pub(super) const DETECTION_TIMEOUT_MS_DEFAULT: u32 = 5000;
 
     /// Returns whether this server accepts TLS connections from other servers.
@@ -75,19 +75,18 @@ impl Default for QuorumTls {
 /// authentication are configured in [`Auth`](super::Auth).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sasl {
-    /// The JAAS file with users, passwords and keytabs (`java.security.auth.login.config`). Without it, SASL is not
-    /// available.
+    /// The JAAS file that specifies users, passwords and keytabs (`java.security.auth.login.config`). Without it, SASL
+    /// is unavailable.
     pub jaas_file: Option<PathBuf>,
     /// Java system properties (`-D`). Their values replace `${name}` in the JAAS file.
     pub properties: BTreeMap<String, Secret>,
-    /// Section of the JAAS file for clients (`sasl.serverconfig`). Clients cannot use SASL if the file lacks this
-    /// section.
+    /// JAAS file section used to authenticate clients (`sasl.serverconfig`). Clients cannot use SASL if the file lacks
+    /// this section.
     pub section: String,
-    /// Whether the scheme `sasl` can be used in ACLs. It needs an `authProvider.N` line with Java's
+    /// Whether ACLs can use the `sasl` scheme. Requires an `authProvider.N` line with Java's
     /// `SASLAuthenticationProvider`.
     pub acl_scheme: bool,
-    /// Password of the user `super`, which replaces the password in the JAAS file
-    /// (`SASLAuthenticationProvider.superPassword`).
+    /// Password for the `super` user, overriding the one in the JAAS file (`SASLAuthenticationProvider.superPassword`).
     pub super_password: Option<Secret>,
     /// Id that matches every SASL user when it appears in an ACL (`letAnySaslUserDoX`).
     pub any_user_id: Option<String>,
@@ -115,13 +114,13 @@ impl Default for Sasl {
 /// Settings for Kerberos.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kerberos {
-    /// Configuration file of the Kerberos library (`java.security.krb5.conf`); `None` for the system's default file.
+    /// Kerberos configuration file (`java.security.krb5.conf`); `None` for the system default.
     pub config_file: Option<PathBuf>,
     /// Default realm for principals that do not specify one (`java.security.krb5.realm`); `None` for the default realm
     /// in the configuration file.
     pub default_realm: Option<String>,
-    /// KDCs of the default realm (`java.security.krb5.kdc`). If the list is empty, the configuration file or DNS names
-    /// the KDCs.
+    /// KDCs for the default realm (`java.security.krb5.kdc`). If the list is empty, the KDCs come from the Kerberos
+    /// configuration file or DNS.
     pub kdcs: Vec<String>,
     /// Whether a missing Kerberos configuration file is an error (`requireKerberosConfig`).
     pub requires_config_file: bool,
@@ -134,7 +133,7 @@ pub struct Kerberos {
     /// Whether the host names in other servers' Kerberos principals are looked up in DNS by address, rather than taken
     /// from the server list (`kerberos.canonicalizeHostNames`).
     pub canonicalizes_hosts: bool,
-    /// Rules that convert principals to short names, separated by whitespace (`security.auth_to_local`).
+    /// Whitespace-separated rules that map principals to short names (`security.auth_to_local`).
     pub auth_to_local: String,
 }
 
@@ -168,7 +167,7 @@ pub struct QuorumSasl {
     /// JAAS file section for incoming connections (`quorum.auth.server.saslLoginContext`).
     pub server_section: String,
     /// Kerberos principal of the server to connect to (`quorum.auth.kerberos.servicePrincipal`). If it ends with
-    /// `/_HOST`, `_HOST` is replaced by the host in that server's `server.N` line.
+    /// `/_HOST`, `_HOST` is replaced with the host in that server's `server.N` line.
     pub service_principal: String,
 }
 

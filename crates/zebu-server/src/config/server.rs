@@ -1,4 +1,4 @@
-//! The whole configuration of a server, with the defaults.
+//! A server's complete configuration and its defaults.
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
@@ -14,17 +14,17 @@ use super::sections::{
 use super::security::{ClientTls, Sasl};
 use super::words::FourLetterWords;
 
-/// Configuration of a server. A process can run several servers, each with its own `Config`.
+/// A server's configuration. A process can run several servers, each with its own `Config`.
 ///
-/// [`Config::default`] is the configuration of `zebu serve` without a file; [`Config::load`] reads a file.
+/// [`Config::default`] is what `zebu serve` uses without a configuration file; [`Config::load`] reads one.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// Path of `zoo.cfg`, as given by the user.
     pub file: Option<PathBuf>,
-    /// Address for clients without TLS (`clientPort`, `clientPortAddress`, or this server's own `server.N` line). A
-    /// member of an ensemble without a configured client port uses a free port on the loopback address.
+    /// Address for non-TLS clients (`clientPort`, `clientPortAddress`, or this server's own `server.N` line). An
+    /// ensemble member with no configured client port uses a free port on the loopback address.
     pub client: Option<Listen>,
-    /// Address for clients with TLS (`secureClientPort`).
+    /// Address for TLS clients (`secureClientPort`).
     pub secure_client: Option<Listen>,
     /// TLS on the client ports.
     pub client_tls: ClientTls,
@@ -33,13 +33,13 @@ pub struct Config {
     pub client_port_listen_backlog: Option<u32>,
     /// TCP keepalive on client connections (`clientTcpKeepAlive`).
     pub client_tcp_keep_alive: bool,
-    /// Directory for snapshots, `myid` and the epoch files (`dataDir`). The server uses its subdirectory `version-2`.
+    /// Directory for snapshots, `myid` and the epoch files (`dataDir`). The server uses its `version-2` subdirectory.
     pub data_dir: PathBuf,
-    /// Directory for the transaction log (`dataLogDir`), by default the same as `data_dir`.
+    /// Transaction log directory (`dataLogDir`). Defaults to `data_dir`.
     pub data_log_dir: PathBuf,
-    /// Length of a tick in milliseconds (`tickTime`). Several time limits are given in ticks.
+    /// Tick length in milliseconds (`tickTime`). Several time limits are given in ticks.
     pub tick_time_ms: u32,
-    /// This server's id in the ensemble, from the file `myid` in `data_dir`. A standalone server does not need one.
+    /// This server's id in the ensemble, from the `myid` file in `data_dir`. A standalone server does not need one.
     pub server_id: Option<Sid>,
     /// Session timeouts and local sessions.
     pub sessions: Sessions,
@@ -51,7 +51,7 @@ pub struct Config {
     pub connection_throttle: ConnectionThrottle,
     /// Transaction log and snapshots.
     pub storage: Storage,
-    /// Removal of old snapshots and logs.
+    /// Purging of old snapshots and logs.
     pub purge: Purge,
     /// Quotas, TTL nodes, container nodes.
     pub znodes: Znodes,
@@ -61,7 +61,7 @@ pub struct Config {
     pub sasl: Sasl,
     /// The four-letter commands, such as `ruok`, that the server answers.
     pub four_letter_words: FourLetterWords,
-    /// Ports for Prometheus.
+    /// Prometheus ports.
     pub metrics: Metrics,
     /// Whether a server that cannot reach a quorum still serves reads (`readonlymode.enabled`).
     pub read_only_mode: bool,
@@ -70,24 +70,24 @@ pub struct Config {
     /// Time after which a write or a sync is logged as slow, in milliseconds (`request.warningthresholdms`); `None` if
     /// slow requests are not logged.
     pub slow_request_ms: Option<NonZeroU64>,
-    /// Settings for the export of OpenTelemetry spans.
+    /// Settings for exporting OpenTelemetry spans.
     pub spans: Spans,
     /// The audit log.
     pub audit: Audit,
     /// Minimum free disk space in bytes (`diskReserveInKb`). Below this, the server rejects client writes. `None` for
     /// the default, which depends on the size of the file system; 0 for no minimum.
     pub disk_reserve_bytes: Option<u64>,
-    /// Members of the ensemble, and settings for the connections between them. A standalone server has no members.
+    /// Ensemble members and the settings for connections between them. A standalone server has no members.
     pub ensemble: Ensemble,
     /// Settings for the admin server, which offers administration and monitoring over HTTP.
     pub admin: Admin,
 }
 
 impl Default for Config {
-    /// Configuration of `zebu serve` without a file: client port 2181 on all interfaces, data in `./zebu-data`, ticks
-    /// of 2000 ms as in ZooKeeper's sample file, and an hourly purge that keeps three snapshots. Java never purges by
-    /// default, but a server started without any configuration must not fill the disk. Without a file, [`Config::load`]
-    /// turns the admin server on for callers from this machine only. All other values are those of
+    /// The configuration that `zebu serve` uses without a file: client port 2181 on all interfaces, data in
+    /// `./zebu-data`, 2000 ms ticks as in ZooKeeper's sample file, and an hourly purge that keeps three snapshots. Java
+    /// never purges by default, but a server started without any configuration must not fill the disk. Without a file,
+    /// [`Config::load`] enables the admin server for local callers only. All other values come from
     /// [`Config::java_defaults`].
     fn default() -> Self {
         Self {
@@ -111,9 +111,9 @@ impl Config {
     /// Defaults for values that a `zoo.cfg` does not set, as in Java ZooKeeper 3.9. There is no default data directory
     /// or port.
     ///
-    /// Two deviations: more four-letter commands are allowed, because they change nothing and nearly all have short
-    /// replies (see [`FourLetterWords::harmless`]). And the admin server is off, because a program that embeds the server
-    /// may need its port; [`Config::load`] turns it on.
+    /// There are two deviations from Java. First, more four-letter commands are allowed, because they change nothing
+    /// and nearly all have short replies (see [`FourLetterWords::harmless`]). Second, the admin server is disabled,
+    /// because a program that embeds the server may need that port; [`Config::load`] enables it.
     ///
     /// Source: `QuorumPeerConfig`, `ZooKeeperServer` and the classes that read the system properties, release 3.9.5.
     #[must_use]
@@ -155,8 +155,8 @@ impl Config {
     }
 
     /// Configuration for tests: a free port on the loopback interface, short ticks, all four-letter commands, no admin
-    /// server, and no removal of old files. The number of connections per address is not limited, because all test
-    /// clients have the same address. Writes are as durable as in production.
+    /// server, and no purging of old files. There is no per-address connection limit, because all test clients share
+    /// one address. Writes are as durable as in production.
     ///
     /// Session timeouts can be between 200 ms and 60 s.
     #[must_use]
@@ -173,7 +173,7 @@ impl Config {
         };
         config.sessions.max_timeout_ms = 60_000;
         config.limits.max_client_cnxns = None;
-        // Do not require any free disk space, because the disk of a developer's machine may be nearly full.
+        // Do not require any free disk space, because a developer's disk may be nearly full.
         config.disk_reserve_bytes = Some(0);
         config
     }
@@ -185,8 +185,7 @@ impl Config {
         !self.ensemble.standalone_enabled || self.ensemble.membership.participants().count() > 1
     }
 
-    /// Sets the length of a tick, and the session timeouts that depend on it: the minimum is 2 ticks, and the maximum
-    /// is 20 ticks.
+    /// Sets the tick length and the session timeouts that depend on it: a minimum of 2 ticks and a maximum of 20.
     #[must_use]
     pub(super) fn with_tick_time(mut self, tick_time_ms: u32) -> Self {
         self.tick_time_ms = tick_time_ms;

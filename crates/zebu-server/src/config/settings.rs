@@ -13,7 +13,7 @@ use super::one_line::is_invisible;
 use super::system::Property;
 use super::table::{self, Found, Key, Meaning, PREFIX, PropertyName};
 
-/// A key with its effective value.
+/// A key and its effective value.
 #[derive(Clone)]
 pub(super) struct Setting {
     pub(super) row: &'static Key,
@@ -24,8 +24,8 @@ pub(super) struct Setting {
     strength: Strength,
 }
 
-/// Priority of a value. If a key has several values, the one with the highest priority is used. Priorities are compared
-/// field by field, in the order of declaration.
+/// A value's priority. If a key has several values, the highest-priority one is used. Priorities are compared field by
+/// field, in declaration order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Strength {
     /// Whether the value comes from a system property that overrides `zoo.cfg`, as in Java.
@@ -71,12 +71,12 @@ impl Setting {
     }
 }
 
-/// All effective settings by key. If a row of the table stands for several keys, such as `server.N`, the key is stored
-/// as written in the file.
+/// All effective settings, by key. If a key table row stands for several keys, such as `server.N`, the key is stored as
+/// written in the configuration file.
 pub(super) struct Settings {
     effective: BTreeMap<String, Setting>,
-    /// All settings that were read, whether or not they take effect: first the system properties, then the lines of the
-    /// file.
+    /// All settings that were read, whether or not they take effect: first the system properties, then the
+    /// configuration file's lines.
     pub(super) written: Vec<Written>,
 }
 
@@ -86,14 +86,14 @@ pub(super) struct Written {
     /// Name of the key or system property, as written by the user.
     pub(super) spelled: String,
     pub(super) value: String,
-    /// The key's row in the table of keys; `None` if the key is unknown, or if this source cannot set it.
+    /// The key's row in the key table; `None` if the key is unknown or cannot be set from this source.
     pub(super) known: Option<Known>,
 }
 
 /// A setting's row in the key table, and its priority.
 pub(super) struct Known {
     pub(super) row: &'static Key,
-    /// The key in [`Settings`].
+    /// The key under which the setting is stored in [`Settings`].
     pub(super) key: String,
     strength: Strength,
 }
@@ -150,7 +150,7 @@ impl Settings {
 }
 
 impl Setting {
-    /// Returns a notice if the setting has no effect in zebu, although its value is valid.
+    /// Returns a notice if the setting has a valid value but no effect in zebu.
     fn standing_notice(&self) -> Option<Notice> {
         let key = self.spelled.clone();
         let kind = match self.row.meaning {
@@ -202,8 +202,8 @@ impl Collector<'_> {
             self.notify(&place, NoticeKind::NoKey);
             return;
         }
-        // Java turns an unknown line of `zoo.cfg` into a system property: `zookeeper.` followed by the key. The line
-        // may therefore set a property that the table of keys contains.
+        // Java turns an unknown line in `zoo.cfg` into a system property: `zookeeper.` followed by the key. The line
+        // may therefore set a property that is in the key table.
         let property = format!("{PREFIX}{}", pair.key);
         let (row, key) = match (table::by_key(&pair.key), table::by_property(&property)) {
             (Some(row), _) => (row, pair.key.as_str()),
@@ -240,8 +240,8 @@ impl Collector<'_> {
     fn property(&mut self, number: u32, property: &Property) {
         let place = &property.place;
         let name = property.name.as_str();
-        // Ignore `sun.java.command`. `zkServer.sh` sets this property so that monitoring tools find the process by the
-        // name of Java's main class.
+        // Ignore `sun.java.command`. `zkServer.sh` sets this property so that monitoring tools can find the process by
+        // its Java main class name.
         if name == "sun.java.command" {
             return;
         }
@@ -352,7 +352,7 @@ impl Key {
     }
 
     /// Returns whether Java reads this key from the system property `property`. A line in `zoo.cfg` sets the property
-    /// whose name is the key with the prefix `zookeeper.`.
+    /// named `zookeeper.` followed by the key.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {
@@ -397,7 +397,7 @@ fn superseded(loser: &Setting, winner: &Setting) -> Option<NoticeKind> {
     }
 }
 
-/// Quotes, including those from word processors and web pages.
+/// Quotation marks, including those used by word processors and web pages.
 pub(super) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 
 /// Adds a hint to an error message if the value contains a typical mistake: a comment, quotes, or an invisible
@@ -416,8 +416,7 @@ pub(super) fn with_hint(value: &str, mut allowed: String) -> String {
     allowed
 }
 
-/// Returns whether the value seems to end with a comment. In a configuration file, comments are only allowed on
-/// separate lines.
+/// Returns whether the value seems to end with a comment. In a configuration file, a comment must be on its own line.
 pub(super) fn has_comment(value: &str) -> bool {
     value.starts_with('#') || [" #", "\t#", " //", "\t//"].iter().any(|start| value.contains(start))
 }

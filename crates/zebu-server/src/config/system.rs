@@ -1,5 +1,5 @@
-//! Reads Java's system properties from `-D` arguments, from environment variables with JVM options, and from the shell
-//! files that set these variables.
+//! Reads Java system properties from `-D` arguments, from environment variables that hold JVM options, and from the
+//! shell files that set those variables.
 
 use std::path::{Path, PathBuf};
 
@@ -7,9 +7,9 @@ use super::notice::{Notice, NoticeKind, Place};
 use super::shell::{Assigned, UNKNOWN, Variables};
 use super::text::{self, Text};
 
-/// Environment variables with JVM options, in ascending priority. The JVM itself reads the first two variables before
-/// its command-line arguments, and the last variable afterwards. Kafka's script passes `$KAFKA_OPTS` to the JVM,
-/// Debian's service passes `$JAVA_OPTS`, and Java ZooKeeper's start script passes `$SERVER_JVMFLAGS $JVMFLAGS`.
+/// Environment variables that hold JVM options, lowest priority first. The JVM itself reads the first two before its
+/// command-line arguments, and the last one after them. Kafka's script passes `$KAFKA_OPTS` to the JVM, Debian's
+/// service passes `$JAVA_OPTS`, and Java ZooKeeper's start script passes `$SERVER_JVMFLAGS $JVMFLAGS`.
 const VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -30,20 +30,20 @@ const READ_BY_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_
 /// If this environment variable is not empty, Java ZooKeeper's start script does not create missing data directories.
 const NO_AUTOCREATE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 
-/// Environment variable that contains the URL of the OpenTelemetry collector for all programs on a machine.
+/// Environment variable that sets the OpenTelemetry collector URL for all programs on a machine.
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
 /// Environment variable that a start script sets after sourcing the shell files. zebu then skips the files, because the
 /// script has already evaluated them, including conditions that zebu cannot handle.
 const SOURCED: &str = "ZEBU_ENV_SOURCED";
 
-/// Shell files in the directory of `zoo.cfg`, in the order in which the start scripts source them. Only Debian has
+/// Shell files in the same directory as `zoo.cfg`, in the order the start scripts source them. Only Debian has
 /// `environment`.
 ///
 /// Source: `zkEnv.sh`.
 const FILES: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 
-/// Options of the `java` command whose value is a separate argument.
+/// `java` options that take their value as a separate argument.
 const OPTIONS_WITH_ARGUMENT: [&str; 10] = [
     "-cp",
     "-classpath",
@@ -57,7 +57,7 @@ const OPTIONS_WITH_ARGUMENT: [&str; 10] = [
     "-jar",
 ];
 
-/// System properties for a server, in ascending priority.
+/// A server's system properties, lowest priority first.
 ///
 /// ```
 /// use zebu_server::config::SystemProperties;
@@ -76,7 +76,7 @@ pub struct SystemProperties {
     from_arguments: Vec<Property>,
 }
 
-/// All properties in ascending order of priority, and notices about JVM options that are not properties.
+/// All properties, lowest priority first, plus notices about JVM options that are not properties.
 #[derive(Debug, Default)]
 pub(super) struct Properties {
     pub(super) list: Vec<Property>,
@@ -101,7 +101,7 @@ impl std::fmt::Debug for SystemProperties {
 }
 
 impl SystemProperties {
-    /// Reads the environment of this process; see [`SystemProperties::from_environment`].
+    /// Reads this process's environment; see [`SystemProperties::from_environment`].
     #[must_use]
     pub fn from_process_environment() -> Self {
         let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
@@ -111,17 +111,17 @@ impl SystemProperties {
         }
     }
 
-    /// Reads system properties from environment variables with JVM options: `_JAVA_OPTIONS`, and with lower priority
-    /// `JVMFLAGS`, `SERVER_JVMFLAGS`, `JAVA_OPTS`, `KAFKA_OPTS`, `JDK_JAVA_OPTIONS` and `JAVA_TOOL_OPTIONS`. `variable`
-    /// looks up a variable by its name.
+    /// Reads system properties from the environment variables that hold JVM options: `_JAVA_OPTIONS` and, with lower
+    /// priority, `JVMFLAGS`, `SERVER_JVMFLAGS`, `JAVA_OPTS`, `KAFKA_OPTS`, `JDK_JAVA_OPTIONS` and `JAVA_TOOL_OPTIONS`.
+    /// `variable` looks up a variable by name.
     ///
-    /// Options are separated by spaces. Quotes can enclose spaces in the variables that a JVM reads itself
-    /// (`*JAVA*OPTIONS`); in the other variables, quotes are a part of the value, as with Java's start scripts. Options
-    /// other than `-D` are for a JVM; [`Config::load`](super::Config::load) reports them in a notice.
+    /// Options are separated by spaces. In the variables that a JVM reads itself (`*JAVA*OPTIONS`), quotes can enclose
+    /// spaces; in the others, quotes are part of the value, as with Java's start scripts. Options other than `-D` apply
+    /// only to a JVM; [`Config::load`](super::Config::load) reports them in a notice.
     ///
     /// `Config::load` also reads the shell files that set these variables: `zookeeper-env.sh`, `java.env` and Debian's
-    /// `environment` in the directory of the configuration file. A start script that has already sourced them sets
-    /// `ZEBU_ENV_SOURCED=1` to prevent this.
+    /// `environment`, all in the same directory as the configuration file. A start script that has already sourced them
+    /// sets `ZEBU_ENV_SOURCED=1` to prevent this.
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let variables = VARIABLES.into_iter().chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT]);
         Self {
@@ -130,8 +130,8 @@ impl SystemProperties {
         }
     }
 
-    /// Adds a `-D` argument from the command line: `name=value`, or `name` for an empty value. The name is that of a
-    /// system property or a key of `zoo.cfg`. If a name is repeated, the last value takes effect.
+    /// Adds a `-D` argument from the command line: `name=value`, or `name` for an empty value. The name is either a
+    /// system property or a `zoo.cfg` key. If a name is repeated, the last value takes effect.
     pub fn add_argument(&mut self, name_and_value: &str) {
         self.from_arguments.push(property(Place::Argument, name_and_value));
     }
@@ -196,7 +196,7 @@ impl SystemProperties {
     }
 }
 
-/// Reads the shell files in a directory. Returns the paths of the existing files, in the order in which they were read.
+/// Reads the shell files in a directory. Returns the paths of those that exist, in the order they were read.
 fn source_files(folder: &Path, variables: &mut Variables<'_>, notices: &mut Vec<Notice>) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for path in FILES.map(|name| folder.join(name)) {
@@ -277,7 +277,7 @@ fn name_and_value(define: &str) -> (String, String) {
     (name.trim().to_owned(), value.trim().to_owned())
 }
 
-/// Splits the value of an environment variable into JVM options. The second result is `false` if a quote is not closed.
+/// Splits an environment variable's value into JVM options. The returned flag is `false` if there is an unclosed quote.
 fn split(variable: &str, options: &str) -> (Vec<String>, bool) {
     if READ_BY_JVM.contains(&variable) {
         return split_quoted(options);
@@ -286,7 +286,7 @@ fn split(variable: &str, options: &str) -> (Vec<String>, bool) {
     (words.map(str::to_owned).collect(), true)
 }
 
-/// Splits a string into words, as a JVM does. The second result is `false` if a quote is not closed.
+/// Splits a string into words, as a JVM does. The returned flag is `false` if there is an unclosed quote.
 fn split_quoted(text: &str) -> (Vec<String>, bool) {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

@@ -10,19 +10,19 @@ use zebu_proto::properties::{self, Pair};
 use super::error::ConfigError;
 use super::notice::{Notice, NoticeKind, Place};
 
-/// Maximum size of a configuration file. Typical files are a few KiB long.
+/// Maximum configuration file size. Typical files are a few KiB.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// A file of Java properties.
+/// A Java properties file.
 pub(super) struct TextFile {
     pub(super) pairs: Vec<Pair>,
     text: Text,
 }
 
-/// Text of a file.
+/// A file's text.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Text {
-    /// The lines of the file, including their line terminators.
+    /// The file's lines, including their line terminators.
     lines: Vec<String>,
     encoding: Encoding,
     /// Line numbers, starting from 1, of all lines that are not valid UTF-8. These lines were decoded as ISO 8859-1,
@@ -33,7 +33,7 @@ pub(super) struct Text {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Encoding {
     Utf8,
-    /// UTF-8 after a byte-order mark.
+    /// UTF-8 with a byte-order mark.
     Utf8WithMark,
     Utf16,
 }
@@ -166,8 +166,8 @@ pub(super) fn editable(bytes: Vec<u8>) -> Vec<u8> {
     decode_utf16(&bytes).map_or(bytes, String::into_bytes)
 }
 
-/// Decodes a UTF-16 file, which is recognized by its byte-order mark or by an ASCII character at the start. Returns
-/// `None` for other encodings.
+/// Decodes a UTF-16 file, recognized by a byte-order mark or a leading ASCII character. Returns `None` for other
+/// encodings.
 fn decode_utf16(bytes: &[u8]) -> Option<String> {
     let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),

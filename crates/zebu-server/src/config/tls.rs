@@ -1,4 +1,4 @@
-//! Converts the settings `ssl.X` and `ssl.quorum.X` to [`TlsSettings`].
+//! Converts the `ssl.X` and `ssl.quorum.X` settings to [`TlsSettings`].
 
 use std::path::PathBuf;
 
@@ -36,7 +36,7 @@ pub(super) struct StoreDraft {
 }
 
 impl StoreDraft {
-    /// Returns the complete settings of a key store or trust store; `None` if no path is configured.
+    /// Returns the complete key store or trust store settings, or `None` if no path is configured.
     ///
     /// Source: `X509Util.getPasswordFromConfigPropertyOrFile`.
     fn finish(self) -> Option<StoreFile> {
@@ -128,7 +128,7 @@ pub(super) fn versions(list: &str) -> Option<Versions> {
     (versions.tls12 || versions.tls13).then_some(versions)
 }
 
-/// Returns the protocol versions that a JDK context with this name enables. A context for TLS 1.3 also enables TLS 1.2.
+/// Returns the protocol versions enabled by the JDK context with this name. A TLS 1.3 context also enables TLS 1.2.
 ///
 /// Source: `SSLContextAndOptions.getEnabledProtocols`.
 pub(super) fn versions_of_context(name: &str) -> Option<Versions> {
@@ -139,8 +139,8 @@ pub(super) fn versions_of_context(name: &str) -> Option<Versions> {
     }
 }
 
-/// Parses the type of a key store or trust store. Java ZooKeeper also supports `BCFKS`, which requires the Bouncy
-/// Castle library.
+/// Parses a key store or trust store type. Java ZooKeeper also supports `BCFKS`, which requires the Bouncy Castle
+/// library.
 ///
 /// Source: `KeyStoreFileType.fromPropertyValue`.
 pub(super) fn store_format(name: &str) -> Option<StoreFormat> {

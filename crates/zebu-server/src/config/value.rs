@@ -1,16 +1,16 @@
-//! The types of values, with their ranges and units.
+//! Value types, with their ranges and units.
 
 use std::num::{NonZeroU32, NonZeroU64};
 
 use super::draft::Draft;
 
-/// Type of a setting, with a function that stores the parsed value in the draft.
+/// A setting's type, with a function that stores the parsed value in the draft.
 ///
 /// Numbers are signed 32-bit integers, as in Java, unless the variant says otherwise.
 pub(super) enum Set {
-    /// `true` or `false`, in any letter case.
+    /// `true` or `false`, case-insensitive.
     Flag(fn(&mut Draft, bool)),
-    /// `true` or `false`, in any letter case, for a security setting. Any other value is an error, even in a system
+    /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
     /// An option with two possible values, `word` and `otherwise`. Any value except `word` selects `otherwise`, the
@@ -48,7 +48,7 @@ pub(super) enum Set {
         unit: &'static str,
         set: fn(&mut Draft, Option<NonZeroU64>),
     },
-    /// A 64-bit number, 0 or more.
+    /// A non-negative 64-bit number.
     Long {
         unit: &'static str,
         set: fn(&mut Draft, u64),
@@ -149,8 +149,8 @@ pub(super) fn decimal(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// Parses a duration with one of the units `ms`, `s`, `m`, `h` and `d`, in any letter case. Without a unit, the
-/// duration is in hours. Returns milliseconds.
+/// Parses a duration in `ms`, `s`, `m`, `h` or `d` (case-insensitive), or in hours if no unit is given. Returns
+/// milliseconds.
 ///
 /// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` of 3.10. In Java, a long interval overflows
 /// 32 bits and then turns purging off. Here, an interval is refused if it does not fit into 64 bits.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// All four-letter commands of ZooKeeper 3.9, in alphabetical order.
+/// All ZooKeeper 3.9 four-letter commands, in alphabetical order.
 const WORDS: [&str; 18] = [
     "conf", "cons", "crst", "dirs", "dump", "envi", "gtmk", "hash", "isro", "mntr", "ruok", "srst", "srvr", "stat",
     "stmk", "wchc", "wchp", "wchs",
@@ -20,7 +20,7 @@ const HARMLESS: [&str; 10] = [
 /// The four-letter commands that the server answers (`4lw.commands.whitelist`).
 ///
 /// Java allows only `srvr` by default, so most monitoring tools do not work until the configuration is changed. zebu
-/// allows [`FourLetterWords::harmless`]. As in Java, a list in the configuration replaces the default.
+/// allows [`FourLetterWords::harmless`]. As in Java, a configured list overrides the default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FourLetterWords(BTreeSet<&'static str>);
 
@@ -48,9 +48,8 @@ impl FourLetterWords {
         self.0.iter().copied()
     }
 
-    /// Parses a list from `zoo.cfg`: four-letter commands separated by commas, or `*` for all commands. `srvr` is
-    /// always allowed, because ZooKeeper's status script needs it. Also returns the items that are not four-letter
-    /// commands.
+    /// Parses a list from `zoo.cfg`: comma-separated four-letter commands, or `*` for all commands. `srvr` is always
+    /// allowed, because ZooKeeper's status script needs it. Also returns the items that are not four-letter commands.
     ///
     /// Source: `FourLetterCommands.isEnabled`.
     pub(super) fn from_list(list: &str) -> (Self, Vec<String>) {

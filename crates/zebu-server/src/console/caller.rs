@@ -21,7 +21,7 @@ const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "v
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,
-    /// Whether the request comes from this machine, and not through a proxy.
+    /// Whether the request comes directly from this machine rather than through a proxy.
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,
@@ -31,7 +31,7 @@ pub(super) struct Caller {
 }
 
 impl Caller {
-    /// Checks the credentials in the header field `Authorization`, if the request has one: `digest USER:PASSWORD`.
+    /// Checks the credentials (`digest USER:PASSWORD`) in the request's `Authorization` header, if it has one.
     pub(super) fn of(shared: &Shared, console: &Console, request: &Request) -> Result<Self, Refusal> {
         let address = Host(request.peer.ip()).to_string();
         let is_forwarded = PROXY_FIELDS.iter().any(|field| request.headers.contains_key(*field));
@@ -87,7 +87,7 @@ impl Caller {
         self.ids.iter().any(|id| id.scheme == access::SUPER)
     }
 
-    /// Returns whether the caller may change a node through the console. The ACL of the node is checked separately.
+    /// Returns whether the caller may change a node through the console. The node's ACL is checked separately.
     ///
     /// ZooKeeper accepts any user name and password, so a login proves nothing unless an ACL names the user. Remote
     /// callers therefore need either the superuser's password or an ACL entry that names them. Otherwise, a remote user

@@ -1,4 +1,4 @@
-//! Creates, changes and deletes nodes for a caller who has logged in.
+//! Creates, changes and deletes nodes for a logged-in caller.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ const PERSISTENT: i32 = 0;
 const SEQUENTIAL: i32 = 2;
 const CONTAINER: i32 = 4;
 
-/// Answers `POST`, `PUT` and `DELETE` requests for `node`. The body of the request is the new data of the node.
-/// Parameters: `path`; `version` for `PUT` and `DELETE`; `kind` and `access` for `POST`.
+/// Answers `POST`, `PUT` and `DELETE` requests for `node`. The request body is the node's new data. Parameters: `path`;
+/// `version` for `PUT` and `DELETE`; `kind` and `access` for `POST`.
 pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Caller, mut request: Request) -> Answer {
     let Some(login) = &caller.login else {
         return Err(Refusal::new(
@@ -96,7 +96,7 @@ impl Change {
             }
             _ => return Err(Refusal::method()),
         };
-        // The server appends a number to the name of a sequential node, so the requested path may end with a slash.
+        // The server appends a number to a sequential node's name, so the requested path may end with a slash.
         let is_sequential =
             matches!(change, Self::Create { flags: SEQUENTIAL, .. }) && path::is_valid(&format!("{path}1"));
         match path::is_valid(path) || is_sequential {

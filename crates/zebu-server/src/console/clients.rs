@@ -1,4 +1,4 @@
-//! The clients of this server, and their watches.
+//! This server's clients and their watches.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -15,9 +15,9 @@ use super::{Answer, Console, aside, nodes};
 use crate::conn::Conn;
 use crate::shared::Shared;
 
-/// Maximum number of connections in one answer.
+/// Maximum number of connections listed in one response.
 const CLIENTS_MAX: usize = 2000;
-/// Number of watches examined per lock of the watch table. One batch takes about 100 µs.
+/// Number of watches examined each time the watch table is locked. One batch takes about 100 µs.
 const WATCHES_PER_LOCK: usize = 2048;
 /// Maximum number of paths whose watches are counted. To limit memory use, watches on further paths are not counted.
 const PATHS_MAX: usize = 200_000;

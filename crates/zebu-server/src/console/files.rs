@@ -1,9 +1,9 @@
-//! The static files of the console page, which are compiled into the program.
+//! The console's static files, which are compiled into the binary.
 
 use zebu_http::{HeaderValue, Response, StatusCode, header};
 
-/// Content security policy of the page. Browsers load scripts and styles only from this server, and refuse to insert
-/// strings as markup. This prevents data in nodes from running as a script, even if the page has a bug.
+/// The console's content security policy. Browsers load scripts and styles only from this server, and refuse to insert
+/// strings as markup. This prevents node data from running as a script, even if the console page has a bug.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; \
                       trusted-types 'none'";
@@ -13,7 +13,7 @@ const STYLE: &str = "text/css; charset=utf-8";
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 const DRAWING: &str = "image/svg+xml";
 
-/// A file of the page: its path, type and contents.
+/// One of the console's static files: its path, content type and contents.
 macro_rules! file {
     ($name:literal, $kind:expr) => {
         (concat!("/", $name), $kind, include_str!(concat!("page/", $name)))
@@ -39,14 +39,14 @@ const FILES: &[(&str, &str, &str)] = &[
     file!("tree.js", SCRIPT),
 ];
 
-/// Returns a file of the page.
+/// Serves one of the console's static files.
 pub(super) fn answer(path: &str) -> Response {
     let Some((_, kind, text)) = FILES.iter().find(|(name, ..)| *name == path) else {
         return Response::text(StatusCode::NOT_FOUND, "text/plain", "The console has no such page.\n");
     };
     Response::text(StatusCode::OK, kind, *text)
-        // Browsers must check for changed files on each visit. Otherwise they could combine old and new files after an
-        // upgrade of the server.
+        // Browsers must check for changed files on each visit. Otherwise, they could mix old and new files after a
+        // server upgrade.
         .with(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"))
         .with(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY))
         .with(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"))

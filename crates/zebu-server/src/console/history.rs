@@ -1,4 +1,4 @@
-//! Keeps the last few minutes of counters, so that the charts have data from before the page was opened.
+//! Keeps the last few minutes of counter values, so that the charts have data from before the console was opened.
 
 use std::collections::VecDeque;
 
@@ -10,11 +10,11 @@ use crate::shared::Shared;
 
 /// Minimum time between recorded points, in milliseconds.
 const INTERVAL_MS: u64 = 1000;
-/// Number of points: five minutes.
+/// Number of data points to keep: five minutes' worth.
 const POINTS_MAX: usize = 300;
 
 /// A chart data point: monotonic time, read count, total read latency, write count and total write latency. Times are
-/// in milliseconds. The counters run from server start or the last reset.
+/// in milliseconds. The counters are cumulative since startup or the last reset.
 type Point = [u64; 5];
 
 /// The latest points, oldest first.

@@ -8,22 +8,21 @@ use zebu_proto::Millis;
 use super::Console;
 use crate::shared::Shared;
 
-/// How long a result is used, in milliseconds.
+/// How long a cached result stays fresh, in milliseconds.
 const KEPT_MS: u64 = 5000;
 /// Minimum cache lifetime of a result, as a multiple of its computation time. A factor of 20 limits the computation to
 /// five percent of a CPU core.
 const PAUSES: u64 = 20;
 
-/// How long a stale result may still be shown, in milliseconds. After that, the page waits for a fresh one.
+/// How long a stale result may still be shown, in milliseconds. After that, the console waits for a fresh one.
 const SHOWN_MS: u64 = 30_000;
 
-/// The latest result of a slow computation. The computation starts only when somebody requests the result, and runs on
-/// at most one thread at a time.
+/// The latest result of a slow computation. The computation runs only on demand, and on at most one thread at a time.
 pub(super) struct Kept<T>(Mutex<State<T>>);
 
 struct State<T> {
     latest: Option<Arc<T>>,
-    /// Time at which the result becomes outdated.
+    /// Time at which the cached result goes stale.
     due: Millis,
     is_worked_on: bool,
 }

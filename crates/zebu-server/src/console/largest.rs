@@ -1,4 +1,4 @@
-//! The largest subtrees.
+//! Finds the largest subtrees.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::shared::Shared;
 const FOUND_MAX: usize = 100;
 /// Number of subtrees to show.
 const SHOWN_MAX: usize = 15;
-/// Subtrees smaller than the largest one by more than this factor are not shown.
+/// A subtree is not shown if the largest one is more than this many times its size.
 const RATIO_MAX: u64 = 100;
-/// Number of slot groups scanned per lock of the tree. A group has a thousand node slots, so the lock is held for up to
-/// a millisecond.
+/// Number of slot groups scanned each time the tree is locked. A group has a thousand node slots, so the lock is held
+/// for up to a millisecond.
 const GROUPS_PER_LOCK: usize = 8;
 
 /// A large subtree.
@@ -27,7 +27,7 @@ pub(super) struct Large {
     bytes: u64,
 }
 
-/// Returns the largest subtrees that the caller may read, and could discover by listing the children of nodes.
+/// Returns the largest subtrees that the caller may read and could discover by listing children.
 pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
     let select: fn(&Console) -> &Kept<Vec<Large>> = |console| &console.largest;
     let Some(found) = kept::latest(shared, console, select, measure) else {

@@ -1,8 +1,8 @@
-//! The members of the ensemble. This server asks the other members for their state with the four-letter word `srvr` on
-//! their client ports, as `zebu status` does.
+//! Ensemble member status. Like `zebu status`, this server queries the other members by sending the four-letter word
+//! `srvr` to their client ports.
 //!
 //! A status request does not wait for the members to reply. It returns the latest known state and starts new queries in
-//! the background. No queries are sent while nobody requests the status.
+//! the background. No queries are sent unless someone requests the status.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,29 +24,28 @@ use crate::shared::Shared;
 
 /// Minimum time between queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;
-/// Time limit for each answer.
+/// Time limit for each member's reply.
 const PATIENCE: Duration = Duration::from_millis(700);
-/// Maximum length of an answer. A normal answer to `srvr` is about 200 bytes long.
+/// Maximum reply length. A normal reply to `srvr` is about 200 bytes.
 const ANSWER_BYTES_MAX: u64 = 4096;
-/// Maximum number of members to ask.
+/// Maximum number of members to query.
 const ASKED_MAX: usize = 64;
 /// Strings received from other servers are truncated to this many characters for display.
 const SHOWN_CHARS: usize = 40;
 
-/// The answers of the other members.
+/// The other members' replies.
 #[derive(Default)]
 pub(super) struct Members(Mutex<State>);
 
 #[derive(Default)]
 struct State {
     known: BTreeMap<Sid, Known>,
-    /// Time of the last queries.
+    /// When the members were last queried.
     asked: Option<Millis>,
     is_asking: bool,
 }
 
-/// The state of a member, or the reason why the state is unknown. The reason is empty if the member has not been asked
-/// yet.
+/// A member's state, or the reason it is unknown. The reason is empty if the member has not been queried yet.
 type Known = Result<Seen, String>;
 
 /// A member's state, as reported by that member.
@@ -142,8 +141,8 @@ fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<
     })
 }
 
-/// Returns the address of a member's client port. If the ensemble's configuration does not contain it, assumes that the
-/// member uses the same port number as this server.
+/// Returns a member's client address. If the ensemble configuration does not specify one, assumes that the member uses
+/// the same port number as this server.
 fn client_place(member: &Member, own_port: Option<u16>) -> Option<HostPort> {
     let host = &member.addresses.first()?.host;
     match &member.client {
@@ -208,7 +207,7 @@ async fn send(addresses: &[std::net::SocketAddr]) -> io::Result<String> {
     socket.write_all(b"srvr").await?;
     let mut answer = Vec::new();
     let read = socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
-    // Java ZooKeeper may reset the connection after its answer, so ignore errors if there is an answer.
+    // Java ZooKeeper may reset the connection after replying, so ignore errors once a reply has arrived.
     if answer.is_empty() {
         read?;
     }
@@ -248,7 +247,7 @@ fn parse(answer: &str) -> Known {
     }
 }
 
-/// Returns the name and the version of the program.
+/// Returns the product name and version from a server's version string.
 fn product(version: &str) -> String {
     let number = version.split(',').next().unwrap_or_default();
     match number.split_once("-zebu-") {
@@ -257,7 +256,7 @@ fn product(version: &str) -> String {
     }
 }
 
-/// Shortens a text from another server.
+/// Truncates a string received from another server and strips its control characters.
 fn clean(text: &str) -> String {
     text.chars()
         .take(SHOWN_CHARS)

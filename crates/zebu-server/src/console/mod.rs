@@ -1,6 +1,7 @@
-//! The console: a page for browsers that shows the ensemble, its load, its clients and the tree of this server.
+//! The console: a web page that shows the ensemble, its load, its clients and this server's tree.
 //!
-//! The page consists of static files ([`files`]). Its scripts read small JSON documents below `/console/data`:
+//! The console page consists of static files ([`files`]). Its scripts fetch small JSON documents from under
+//! `/console/data`:
 //!
 //! | Document | Contents | Module |
 //! |---|---|---|
@@ -10,9 +11,9 @@
 //! | `clients` | connections | [`clients`] |
 //! | `user` | whether the caller's password is accepted | [`caller`] |
 //!
-//! A caller can read only what the ACLs permit for the caller's identities. `POST`, `PUT` and `DELETE` of `node`
-//! create, change and delete a node. These changes go through a client connection ([`own_client`]), so that all rules
-//! for clients apply.
+//! A caller can read only what the ACLs permit for the caller's identities. `POST`, `PUT` and `DELETE` requests to
+//! `node` create, change and delete a node. These changes go through a client connection ([`own_client`]), so all the
+//! usual client rules apply.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -54,7 +55,7 @@ pub(crate) struct Console {
     largest: Kept<Vec<largest::Large>>,
     watched: Kept<Vec<clients::Watched>>,
     turns: Arc<Semaphore>,
-    /// Access to the threads that serve clients. Set when these threads have started.
+    /// Handle to the threads that serve clients. Set once those threads have started.
     entrance: OnceLock<Entrance>,
     /// Addresses of the client port and the secure client port. The admin port listens on all addresses by default, but
     /// must not expose data to machines that could not read it through a client port.
@@ -78,12 +79,12 @@ impl Default for Console {
 impl Console {
     /// Connects the console to the threads that serve clients, so that it can change nodes like any client.
     pub(crate) fn set_entrance(&self, entrance: Entrance) {
-        // The threads for clients start only once.
+        // The client-serving threads are started only once.
         let _ = self.entrance.set(entrance);
     }
 
-    /// Sets the addresses of the client port and the secure client port. Before this call, nobody can read data through
-    /// the console.
+    /// Sets the addresses of the client port and the secure client port. Until this is called, no data can be read
+    /// through the console.
     pub(crate) fn set_client_addresses(&self, addresses: [Option<SocketAddr>; 2]) {
         *self.client_ports.lock() = addresses;
     }
@@ -101,7 +102,7 @@ impl Console {
     }
 }
 
-/// Response to a request for data: a JSON document or an error.
+/// Response to a data request: a JSON document or an error.
 type Answer = Result<Value, Refusal>;
 
 /// Returns whether a path belongs to the console.
@@ -110,7 +111,7 @@ pub(crate) fn is_path(path: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-/// Answers a request for a path of the console.
+/// Answers a request for a console path.
 pub(crate) async fn answer(shared: &Arc<Shared>, console: &Arc<Console>, request: Request) -> Response {
     let path = request.path.strip_prefix("/console").unwrap_or_default().to_owned();
     if let Some(document) = path.strip_prefix("/data/") {
@@ -122,8 +123,8 @@ pub(crate) async fn answer(shared: &Arc<Shared>, console: &Arc<Console>, request
     }
     match (&request.method, path.as_str()) {
         (&Method::GET | &Method::HEAD, "") => {
-            // The page loads its files by relative URLs, so its own URL must end with a slash. The redirect is relative
-            // as well, so that the console also works below a path prefix.
+            // The console page loads its files through relative URLs, so its own URL must end with a slash. The
+            // redirect is also relative, so that the console works under a path prefix.
             Response::empty(StatusCode::FOUND).with(header::LOCATION, HeaderValue::from_static("console/"))
         }
         (&Method::GET | &Method::HEAD, path) => files::answer(path),
@@ -161,7 +162,7 @@ fn json_response(status: StatusCode, document: &Value) -> Response {
         .with(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
 }
 
-/// Creates a JSON document on another thread, so that other requests do not have to wait.
+/// Builds a JSON document on another thread, so that other requests do not have to wait.
 async fn aside(
     shared: &Arc<Shared>,
     console: &Console,

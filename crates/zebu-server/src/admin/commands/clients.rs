@@ -1,4 +1,4 @@
-//! Commands about connections, sessions and watches.
+//! Admin commands for connections, sessions and watches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use crate::java_text::Address;
 use crate::shared::Shared;
 use crate::words::{connections, dump, watches};
 
-/// Level of detail in the description of a connection.
+/// How much detail to report for each connection.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     /// The first five fields, for `stats`.

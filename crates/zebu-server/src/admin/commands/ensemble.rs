@@ -1,4 +1,4 @@
-//! Commands about the ensemble.
+//! Admin commands that report on the ensemble.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! The admin commands of Java ZooKeeper, with the same names, fields and status codes.
+//! Java ZooKeeper's admin commands, with the same names, fields and status codes.
 //!
 //! The values come from the functions that answer the four-letter words. Commands that list connections, watches or
 //! nodes run on another thread, one at a time, and copy the data in small batches.
@@ -41,7 +41,7 @@ struct Command {
 /// Who may use a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
-    /// Everybody: the command only reads.
+    /// Anyone, because the command is read-only.
     Everybody,
     /// Anyone except cross-site web pages, because the command changes state.
     Operators,
@@ -52,7 +52,7 @@ enum Access {
 /// How a command is carried out.
 #[derive(Clone, Copy)]
 enum Work {
-    /// Uses only a few values.
+    /// Needs only a few values, so it finishes quickly.
     Quick(fn(&Shared) -> Fields),
     /// Reads files.
     Files(fn(&Shared) -> Fields),
@@ -134,7 +134,7 @@ impl Command {
         !self.needs_service || shared.role().is_serving()
     }
 
-    /// Returns whether the command is requested with POST. All other commands are requested with GET.
+    /// Returns whether the command uses POST. All other commands use GET.
     const fn takes_post(&self) -> bool {
         matches!(self.work, Work::Restore | Work::ShedConnections)
     }
@@ -199,7 +199,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
     }
 }
 
-/// Logs the caller of a refused command, so that operators notice attempts with wrong passwords.
+/// Logs the caller of a refused command, so that operators notice wrong-password attempts.
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
     if shared.client_faults.remember(peer.ip(), error, Instant::now()) {
@@ -221,7 +221,7 @@ fn check_access(
     let is_protected = match command.access {
         Access::Everybody => false,
         Access::Operators => true,
-        // Another site does not know the password.
+        // A cross-site page would not know the password.
         Access::Administrators => !credentials::has_password(headers),
     };
     if is_protected && is_foreign(headers) {
@@ -296,8 +296,8 @@ fn failure(status: StatusCode, name: &str, error: String) -> Response {
     reply(status, Vec::new(), name, error.into())
 }
 
-/// Returns the response to a command: its fields, followed by the name of the command and the error. The error is left
-/// out if the fields already contain one.
+/// Builds a command's response: its fields, followed by the command name and the error. The error is omitted if the
+/// fields already include one.
 fn reply(status: StatusCode, mut fields: Fields, name: &str, error: Json) -> Response {
     fields.push(("command".to_owned(), name.into()));
     if fields.iter().all(|(name, _)| name != "error") {

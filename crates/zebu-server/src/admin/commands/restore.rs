@@ -1,4 +1,4 @@
-//! Restores a snapshot that the client sends.
+//! Restores a snapshot uploaded by the client.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -19,8 +19,8 @@ const PORTIONS_AHEAD: usize = 4;
 
 /// Replaces the tree on all servers with the snapshot in the request body.
 ///
-/// In Java ZooKeeper, this command replaces the tree of a single server, and only in memory. As a result, a restart
-/// brings back the old data, sessions never expire, and a member of an ensemble has different data than its leader.
+/// In Java ZooKeeper, this command replaces the tree on a single server, and only in memory. As a result, a restart
+/// brings back the old data, sessions never expire, and an ensemble member diverges from its leader.
 ///
 /// Source: `Commands.RestoreCommand`.
 pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Request) -> Answer {

@@ -1,4 +1,4 @@
-//! Commands about the server itself.
+//! Admin commands that report on the server itself.
 
 use std::num::NonZeroU32;
 use std::sync::atomic::Ordering;
@@ -53,8 +53,8 @@ pub(super) fn environment(_: &Shared) -> Fields {
         .into()
 }
 
-/// Returns properties of the machine and the process, since zebu has no JVM. Java ZooKeeper returns all properties of
-/// its JVM, including passwords.
+/// Returns machine and process properties, since zebu has no JVM. Java ZooKeeper returns all of its JVM's properties,
+/// including passwords.
 pub(super) fn system_properties(_: &Shared) -> Fields {
     let is_property = |name: &str| ["java.", "os.", "user."].iter().any(|start| name.starts_with(start));
     let values = environment::values().into_iter();
@@ -99,7 +99,7 @@ pub(super) fn is_read_only(shared: &Shared) -> Fields {
     fields([("read_only", (shared.role() == ServerRole::ReadOnly).into())])
 }
 
-/// Returns the zxid and the time of the newest snapshot.
+/// Returns the newest snapshot's zxid and timestamp.
 pub(super) fn last_snapshot(shared: &Shared) -> Fields {
     let newest = shared.store.snapshots().ok().and_then(|files| files.into_iter().next());
     let modified = newest.as_ref().and_then(|file| {
@@ -118,7 +118,7 @@ pub(super) fn reset(shared: &Shared) -> Fields {
     Vec::new()
 }
 
-/// Returns the values of `mntr` with the same keys, but without the prefix `zk_`.
+/// Returns the `mntr` values under the same keys, minus the `zk_` prefix.
 pub(super) fn monitor(shared: &Shared) -> Fields {
     let values = metrics::values(shared).into_iter();
     let fields = values.map(|(key, value)| match value {
@@ -129,7 +129,7 @@ pub(super) fn monitor(shared: &Shared) -> Fields {
     fields.collect()
 }
 
-/// The fields of `server_stats`, each with the key under which `mntr` reports the same value.
+/// The `server_stats` fields, each paired with the `mntr` key for the same value.
 const STATISTICS: [(&str, &str); 11] = [
     ("packets_sent", "packets_sent"),
     ("packets_received", "packets_received"),

@@ -17,9 +17,9 @@ use super::{Answer, reply};
 use crate::shared::Shared;
 use crate::snapshots::request_snapshot;
 
-/// Size of the chunks in which a snapshot is sent, in bytes.
+/// Chunk size for sending a snapshot, in bytes.
 const PORTION_BYTES: usize = 64 << 10;
-/// Number of portions that are read ahead.
+/// Number of snapshot chunks to read ahead.
 const PORTIONS_AHEAD: usize = 4;
 
 /// Limits an action to one use per interval. Source: `RateLimiter`.
@@ -50,7 +50,7 @@ impl RateLimit {
         self.last.lock().is_none_or(|last| last.elapsed() > self.interval)
     }
 
-    /// Counts a use of the action.
+    /// Records one use of the rate-limited action.
     pub(super) fn note(&self) {
         *self.last.lock() = Some(Instant::now());
     }

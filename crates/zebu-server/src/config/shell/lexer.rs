@@ -4,7 +4,7 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Maximum depth of nested references such as `${a:-${b:-…}}`.
+/// Maximum nesting depth of references such as `${a:-${b:-…}}`.
 const DEPTH_MAX: u32 = 16;
 
 /// A simple command, or a keyword such as `if` with the words that follow it.
@@ -31,7 +31,7 @@ pub(super) struct Word {
     /// Line number of the first character, starting from 1.
     pub(super) line: u32,
     parts: Vec<Part>,
-    /// Length of the text before the first quote, backslash or variable reference, in bytes.
+    /// Length in bytes of the text before the first quote, backslash or variable reference.
     plain_bytes: usize,
 }
 
@@ -88,7 +88,7 @@ impl Word {
         })
     }
 
-    /// Returns the text of a word; `None` if the word contains variable references.
+    /// Returns the word's text, or `None` if it contains variable references.
     fn text(&self) -> Option<&str> {
         match self.parts.as_slice() {
             [Part::Text(text)] => Some(text),

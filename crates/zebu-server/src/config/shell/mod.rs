@@ -3,7 +3,8 @@
 //! ZooKeeper's start scripts source `zookeeper-env.sh` and `java.env`, which contain JVM options, including system
 //! properties. These files are nearly always plain lists of assignments. This module evaluates them as a shell would,
 //! handling quotes, variable references and line continuations. It never guesses the result of a command, a condition
-//! or anything else that needs a real shell: either the value contains [`UNKNOWN`], or a [`Doubt`] reports the line.
+//! or anything else that needs a real shell. Instead, it either puts [`UNKNOWN`] in the value or reports the line as a
+//! [`Doubt`].
 
 mod lexer;
 
@@ -46,7 +47,7 @@ pub(super) struct Variables<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assigned {
     pub(super) value: String,
-    /// Index of the file that assigned the value. Files are numbered in the order in which they are read.
+    /// Index of the file that assigned the value. Files are numbered in the order they are read.
     pub(super) file: usize,
     /// Line number, starting from 1.
     pub(super) line: u32,
@@ -98,7 +99,7 @@ impl<'a> Variables<'a> {
     fn get(&self, name: &str) -> Option<String> {
         let assigned = self.assigned.get(name).map(|assigned| assigned.value.clone());
         let value = assigned.or_else(|| (self.environment)(name));
-        // A name that does not begin with a letter or `_` is a special parameter, such as an argument of the script.
+        // A name that does not begin with a letter or `_` is a special parameter, such as a script argument.
         let is_special = !name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
         let is_unknown = value.is_none() && (is_special || SET_BY_SCRIPTS.contains(&name));
         if is_unknown { Some(UNKNOWN.into()) } else { value }
@@ -136,7 +137,7 @@ struct Reader<'a, 'b> {
     variables: &'a mut Variables<'b>,
     watched: &'a [&'a str],
     doubts: Vec<Doubt>,
-    /// Number of conditions, loops and functions that enclose the current command.
+    /// Number of conditionals, loops and functions that enclose the current command.
     depth: u32,
 }
 
@@ -168,8 +169,8 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Skips keywords at the beginning of a command, such as `if` or `done`, and tracks the nesting of conditions,
-    /// loops and functions.
+    /// Skips keywords at the start of a command, such as `if` or `done`, and tracks the nesting of conditionals, loops
+    /// and functions.
     fn without_keywords<'w>(&mut self, mut words: &'w [Word]) -> &'w [Word] {
         while let Some((word, rest)) = words.split_first() {
             match word.bare() {

@@ -1,4 +1,4 @@
-//! Shell files that are used in practice.
+//! Tests with real-world shell files.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! Configuration keys for the members of the ensemble and the communication between them.
+//! Configuration keys for ensemble members and the communication between them.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -235,7 +235,7 @@ pub(super) static KEYS: &[Key] = &[
             allowed: "a number",
             set: |d, text| {
                 let factor: f64 = text.parse().ok().filter(|factor: &f64| factor.is_finite())?;
-                // As in Java, a `snapshotSizeFactor` above 1 is replaced by the default.
+                // As in Java, a `snapshotSizeFactor` above 1 falls back to the default.
                 let is_part = factor <= 1.0;
                 d.config.ensemble.snapshot_size_factor = if is_part {
                     factor

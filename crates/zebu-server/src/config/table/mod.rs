@@ -17,10 +17,10 @@ mod spellings;
 mod storage;
 mod tls;
 
-/// A row of the table.
+/// A row in the key table.
 pub(super) struct Key {
-    /// Name of the key in `zoo.cfg`. A name that ends with `.N`, such as `server.N`, stands for a group of keys, such
-    /// as `server.1` and `server.2`.
+    /// The key's name in `zoo.cfg`. A name that ends with `.N`, such as `server.N`, stands for a group of keys, such as
+    /// `server.1` and `server.2`.
     pub(super) name: &'static str,
     /// System property that can be used instead of the key.
     pub(super) property: PropertyName,
@@ -28,12 +28,12 @@ pub(super) struct Key {
     pub(super) meaning: Meaning,
 }
 
-/// How the name of the system property is derived from the key in `zoo.cfg`.
+/// How the system property name is derived from the `zoo.cfg` key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PropertyName {
-    /// The key with the prefix `zookeeper.`.
+    /// The key, prefixed with `zookeeper.`.
     Prefixed,
-    /// The system property has the same name as the key, with or without the prefix `zookeeper.`. Older ZooKeeper
+    /// The system property has the same name as the key, with or without the `zookeeper.` prefix. Older ZooKeeper
     /// releases omit the prefix.
     PrefixedOrBare,
     /// The system property has the same name as the key, without a prefix. Java reads only this property; zebu also
@@ -47,9 +47,9 @@ pub(super) enum PropertyName {
 
 /// What zebu does with a key.
 pub(super) enum Meaning {
-    /// The value is stored in a field of the configuration.
+    /// The value is stored in a configuration field.
     Used(Set),
-    /// The key is part of the list of servers.
+    /// The key is part of the member list.
     Membership,
     /// Java ZooKeeper supports the key, but zebu does not. The server can safely run without it. Values in `quiet`
     /// cause no notice, because zebu already behaves as they require.
@@ -65,7 +65,7 @@ pub(super) enum Meaning {
 }
 
 impl Meaning {
-    /// Returns the parser for values of this key; `None` if the table contains no parser for them.
+    /// Returns the parser for this key's values, or `None` if the table has no parser for them.
     pub(super) fn set(&self) -> Option<&Set> {
         match self {
             Self::Used(set) => Some(set),
@@ -75,7 +75,7 @@ impl Meaning {
     }
 }
 
-/// All keys, grouped by subject, except the keys for TLS and SASL.
+/// All keys except those for TLS and SASL, grouped by subject.
 static TABLES: [&[Key]; 9] = [
     server::KEYS,
     storage::KEYS,
@@ -88,7 +88,7 @@ static TABLES: [&[Key]; 9] = [
     spellings::KEYS,
 ];
 
-/// All keys for TLS and SASL.
+/// All TLS and SASL keys.
 static SECURITY: [&[Key]; 8] = [
     tls::KEYS,
     tls::CLIENT_KEY_STORE,
@@ -104,7 +104,7 @@ pub(super) fn keys() -> impl Iterator<Item = &'static Key> {
     TABLES.iter().copied().flatten().chain(security_keys())
 }
 
-/// Returns all keys for TLS and SASL.
+/// Returns all TLS and SASL keys.
 pub(super) fn security_keys() -> impl Iterator<Item = &'static Key> {
     SECURITY.iter().copied().flatten()
 }
@@ -142,11 +142,11 @@ pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
     matches!(row.property, PropertyName::Bare | PropertyName::PrefixedOrBare).then_some((Found::Exact(row), name))
 }
 
-/// Prefix of the names of most ZooKeeper system properties.
+/// Prefix shared by most ZooKeeper system properties.
 pub(super) const PREFIX: &str = "zookeeper.";
 
 impl Key {
-    /// Returns whether this row stands for a group of keys that includes `key`. The name of such a row ends with `.N`.
+    /// Returns whether this row stands for a group of keys that includes `key`. Such rows have names ending in `.N`.
     fn covers(&self, key: &str) -> bool {
         self.name
             .strip_suffix('N')
@@ -161,12 +161,12 @@ impl Key {
         matches!(self.property, PropertyName::FileOnly | PropertyName::Stronger(_))
     }
 
-    /// Returns whether values of this key are secret. They are never printed.
+    /// Returns whether this key's values are secret. Secret values are never printed.
     pub(super) fn is_secret(&self) -> bool {
         is_secret(self.name)
     }
 
-    /// Returns whether this key may be suggested to a user who has misspelled a key.
+    /// Returns whether this key may be suggested as a correction for a misspelled key.
     pub(super) fn is_suggested(&self) -> bool {
         !matches!(self.meaning, Meaning::DeadSpelling(_))
     }
@@ -184,7 +184,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
             || endings.iter().any(|ending| name.ends_with(ending)))
 }
 
-// Functions that create rows.
+// Row constructors.
 
 const fn used(name: &'static str, property: PropertyName, set: Set) -> Key {
     row(name, property, Meaning::Used(set))

@@ -1,4 +1,4 @@
-//! Configuration keys for the server's log, the audit log, the export of spans, and the reserve of disk space.
+//! Configuration keys for the server log, the audit log, span export, and the disk space reserve.
 
 use std::path::PathBuf;
 

@@ -7,7 +7,7 @@ use super::super::value::Set;
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Reason why some SASL settings have no effect. They were drafted for ZooKeeper but never released, yet many
+/// Explains why some SASL settings have no effect. They were drafted for ZooKeeper but never released, yet many
 /// configuration files contain them.
 const NEVER: &str = "no ZooKeeper release has ever used it";
 const SECTION: &str = "the name of a section in the JAAS file";
@@ -117,7 +117,7 @@ fn add_super_user(draft: &mut Draft, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Replaces the default with the configured value, unless this value is empty.
+/// Overrides the default with the configured value, unless that value is empty.
 fn replace(value: &mut String, text: &str) -> Option<()> {
     if !text.is_empty() {
         text.clone_into(value);

@@ -75,7 +75,7 @@ pub(super) static KEYS: &[Key] = &[
         "tickTime",
         FileOnly,
         Set::Count {
-            // The default for the maximum session timeout is 20 ticks, which must fit into a Java `int`.
+            // The maximum session timeout defaults to 20 ticks, which must fit in a Java `int`.
             range: [1, INT_MAX / 20],
             unit: MS,
             set: |d, ms| d.config.tick_time_ms = ms,

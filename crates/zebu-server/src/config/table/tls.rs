@@ -1,5 +1,5 @@
-//! Configuration keys for TLS: key stores, trust stores and the verification of certificates. `ssl.X` applies to client
-//! ports, and `ssl.quorum.X` to connections between servers.
+//! Configuration keys for TLS: key stores, trust stores and certificate verification. `ssl.X` applies to client ports,
+//! and `ssl.quorum.X` to connections between servers.
 
 use std::num::NonZeroU32;
 use std::path::PathBuf;
@@ -27,7 +27,7 @@ pub(super) fn password(text: &str) -> Option<Secret> {
     (!text.is_empty()).then(|| text.into())
 }
 
-/// The four keys of a key store or trust store.
+/// The four configuration keys that describe a key store or trust store.
 macro_rules! store {
     ($name:literal, $($draft:ident).+) => {
         [
@@ -51,8 +51,8 @@ macro_rules! store {
     };
 }
 
-/// Creates the rows for all TLS keys that exist both for client ports (`ssl.X`) and between servers (`ssl.quorum.X`).
-/// The keys for key stores and trust stores are not included.
+/// Creates the rows for all TLS settings that exist for both client ports (`ssl.X`) and server-to-server connections
+/// (`ssl.quorum.X`), except the key store and trust store settings.
 macro_rules! port {
     ($prefix:literal, $draft:ident) => {
         [

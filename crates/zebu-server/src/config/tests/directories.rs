@@ -43,7 +43,7 @@ fn suspicious_name_is_used_as_written_with_a_notice() {
     }
 }
 
-/// Loads a `zoo.cfg` with the given `lines`, from a directory with the subdirectories `existing`.
+/// Loads a `zoo.cfg` containing `lines` from a directory that has the subdirectories listed in `existing`.
 fn load_in(dir: &Path, existing: &[&str], lines: &str) -> Result<(Config, Vec<String>), String> {
     let here = format!("{}/", dir.display());
     for name in existing {

@@ -1,4 +1,4 @@
-//! Tests how the settings of a configuration are explained.
+//! Tests the explanations of configuration settings.
 
 use proptest::prelude::*;
 
@@ -12,7 +12,7 @@ fn explained(text: &str, properties: &SystemProperties) -> Explanation {
     in_file(text, |path| explain(Some(path), properties)).0
 }
 
-/// Returns the explanation of the setting in this line of `zoo.cfg`: first `state: value unit`, then the remarks.
+/// Returns the explanation for the setting on the given line of `zoo.cfg`: `state: value unit`, followed by its notes.
 fn effect(explanation: &Explanation, line: u32) -> (String, Vec<String>) {
     let is_there = |setting: &&ExplainedSetting| matches!(setting.place, Place::File { line: at, .. } if at == line);
     let setting = explanation

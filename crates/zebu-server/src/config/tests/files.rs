@@ -1,4 +1,4 @@
-//! Tests typical configuration files, and the files that belong to them: `myid` and the dynamic configuration file.
+//! Tests typical configuration files and their companion files: `myid` and the dynamic configuration file.
 
 use std::fs;
 use std::path::Path;
@@ -179,7 +179,7 @@ fn load_as(my_id: &str, text: &str) -> Result<Config, String> {
 }
 
 /// Calls `load` with a `zoo.cfg` that contains `text`. The file is in `dir`, which is also the data directory. Each
-/// `DIR` in `text` is replaced by the path of this directory.
+/// `DIR` in `text` is replaced with that directory's path.
 fn load_in<T>(dir: &Path, text: &str, load: impl FnOnce(&Path) -> Result<T, ConfigError>) -> Result<T, String> {
     let path = dir.join("zoo.cfg");
     let here = dir.display().to_string();
@@ -188,7 +188,7 @@ fn load_in<T>(dir: &Path, text: &str, load: impl FnOnce(&Path) -> Result<T, Conf
 }
 
 /// The configuration file that the official container image generates. It has no `clientPort` line, because the
-/// `server.N` line of the server contains the client port.
+/// server's `server.N` line contains the client port.
 const DOCKER: &str = "\
 dataLogDir=/datalog
 tickTime=2000
@@ -285,7 +285,7 @@ fn myid_contains_one_number() {
 const THREE: &str = "initLimit=5\nsyncLimit=2\nclientPort=2181\n\
     server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888:observer\n";
 
-/// Reads the configuration of an ensemble member, without checking whether zebu supports all settings.
+/// Reads an ensemble member's configuration without checking whether zebu supports all its settings.
 fn read_as(my_id: &str, text: &str, dynamic: &str) -> Result<(Config, Vec<String>), String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::write(dir.path().join("myid"), my_id).expect("a new file");

@@ -1,5 +1,5 @@
-//! Checks the table of keys against independent lists of all keys, system properties and defaults that ZooKeeper
-//! documents or reads.
+//! Checks the key table against independent lists of all keys, system properties and defaults that ZooKeeper documents
+//! or reads.
 
 use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroU64};
@@ -9,7 +9,7 @@ use super::super::table::{Found, Meaning, PropertyName, by_key, by_property, key
 use super::super::*;
 use super::{MINIMUM, load, load_lines, try_load};
 
-/// Keys of `zoo.cfg` that can also be set as a system property with the prefix `zookeeper.`.
+/// `zoo.cfg` keys that can also be set as `zookeeper.`-prefixed system properties.
 const PREFIXED: &str = "\
     multiAddress.enabled multiAddress.reachabilityCheckEnabled \
     multiAddress.reachabilityCheckTimeoutMs leaderServes cnxTimeout quorumCnxnTimeoutMs electionPortBindRetry \
@@ -51,7 +51,7 @@ const PREFIXED: &str = "\
     requireKerberosConfig security.auth_to_local kinit fips-mode client.portUnification client.certReload \
     ssl.authProvider ssl.sslProvider";
 
-/// Keys of `zoo.cfg` that are not system properties.
+/// `zoo.cfg` keys that are not system properties.
 const FILE_ONLY: &str = "\
     connectToLearnerMasterLimit clientPort secureClientPort clientPortAddress secureClientPortAddress clientPortListenBacklog \
     observerMasterPort dataDir dataLogDir tickTime minSessionTimeout maxSessionTimeout maxClientCnxns \
@@ -71,20 +71,20 @@ const FILE_ONLY: &str = "\
     quorum.auth.learner.saslLoginContext quorum.auth.kerberos.servicePrincipal sslQuorum portUnification \
     sslQuorumReloadCertFiles";
 
-/// System properties whose names do not have the prefix `zookeeper.`.
+/// System properties without the `zookeeper.` prefix.
 const BARE: &str = "\
     jute.maxbuffer follower.nodelay leader.nodelay znode.container.checkIntervalMs znode.container.maxPerMinute \
     znode.container.maxNeverUsedIntervalMs readonlymode.enabled java.security.auth.login.config \
     java.security.krb5.conf java.security.krb5.realm java.security.krb5.kdc jdk.tls.rejectClientInitiatedRenegotiation";
 
-/// TLS settings that exist both for clients (`ssl.X`) and between servers (`ssl.quorum.X`).
+/// TLS settings that exist for both client (`ssl.X`) and server-to-server (`ssl.quorum.X`) connections.
 const TLS: &str = "\
     protocol enabledProtocols ciphersuites keyStore.location keyStore.password keyStore.passwordPath \
     keyStore.type trustStore.location trustStore.password trustStore.passwordPath trustStore.type \
     context.supplier.class hostnameVerification clientHostnameVerification allowReverseDnsLookup crl ocsp \
     clientAuth handshakeDetectionTimeoutMillis";
 
-/// System properties of the Java client.
+/// Java client system properties.
 const CLIENT: &str = "\
     zookeeper.request.timeout zookeeper.clientCnxnSocket zookeeper.client.secure zookeeper.disableAutoWatchReset \
     zookeeper.sasl.client zookeeper.sasl.clientconfig zookeeper.sasl.client.username \
@@ -201,7 +201,7 @@ fn keys_are_unique_in_the_table() {
     }
 }
 
-/// A key, its default in `Debug` format, and a function that formats the corresponding field of the configuration.
+/// A key, its default in `Debug` format, and a function that formats the corresponding configuration field.
 pub(super) type Shown = (&'static str, &'static str, fn(&Config) -> String);
 
 macro_rules! defaults {
@@ -210,7 +210,7 @@ macro_rules! defaults {
     };
 }
 
-/// Defaults of Java ZooKeeper 3.9.5 for all keys that are stored in a field of the configuration.
+/// Java ZooKeeper 3.9.5's defaults for all keys that are stored in a configuration field.
 pub(super) const DEFAULTS: &[Shown] = defaults! {
     "request.warningthresholdms" = "Some(1000)" at slow_request_ms;
     "otlp.endpoint" = "None" at spans.endpoint;

@@ -1,4 +1,4 @@
-//! Tests of complete configurations, by subject.
+//! Tests for complete configurations, grouped by subject.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ mod security;
 mod shell_files;
 mod values;
 
-/// Result of loading a file. The notices contain only the name of the file, not its directory.
+/// Result of loading a configuration file. The notices include only the file name, not the directory.
 pub(super) struct Loaded {
     pub(super) config: Config,
     pub(super) notices: Vec<String>,
@@ -63,7 +63,7 @@ fn try_load(text: &str, properties: &SystemProperties) -> Result<Loaded, String>
     })
 }
 
-/// Calls `load` with a file that contains `text`. Returns the result and the directory of the file.
+/// Calls `load` with a file that contains `text`. Returns the result and the file's directory.
 fn in_file<T>(text: &str, load: impl FnOnce(&Path) -> T) -> (T, String) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("zoo.cfg");

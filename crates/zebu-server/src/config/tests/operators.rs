@@ -7,8 +7,7 @@ use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat
 
 use super::super::*;
 
-/// Loads `text` as the `zoo.cfg` of server 1. The path of the file is removed from the result, so that two results can
-/// be compared.
+/// Loads `text` as server 1's `zoo.cfg`. The file path is removed from the result so that two results can be compared.
 fn read(text: &[u8], java_env: &str) -> Config {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("myid"), "1").unwrap();
@@ -128,7 +127,7 @@ fn file_of_stackable_has_both_protocols_on_one_port_and_enforces_names_between_s
 
 const BITNAMI: &str = include_str!("operators/bitnami.cfg");
 
-/// The `java.env` file that the container image generates in the directory of `zoo.cfg`.
+/// The `java.env` file that the container image generates next to `zoo.cfg`.
 const BITNAMI_JAVA_ENV: &str = "export JVMFLAGS=\" -Xmx1024m -Xms1024m \
     -Djava.security.auth.login.config=/opt/bitnami/zookeeper/conf/zoo_jaas.conf -Dzookeeper.electionPortBindRetry=0\"\n";
 

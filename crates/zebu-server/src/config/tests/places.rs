@@ -1,5 +1,5 @@
-//! Tests which value takes effect if a key is set in the file, in the environment and on the command line. Also tests
-//! the notices about unknown names.
+//! Tests which value takes effect when a key is set in `zoo.cfg`, in the environment and on the command line. Also
+//! tests the notices about unknown names.
 
 use super::super::sections::limit32;
 use super::super::*;
@@ -119,7 +119,7 @@ fn value_that_java_ignores_does_not_override_the_one_that_java_uses() {
         Some("zoo.cfg:3: \"readonlymode.enabled\" has no effect: SERVER_JVMFLAGS overrides it")
     );
 
-    // Java reads the old name of this property only if the property with the prefix is not set.
+    // Java reads this property under its old name only if the prefixed property is not set.
     let threshold = |text, variable, arguments| {
         let config = load(text, variable, arguments).config;
         config.storage.fsync_warning_threshold_ms

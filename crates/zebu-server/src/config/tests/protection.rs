@@ -1,5 +1,5 @@
-//! Tests that the server refuses to start if an enabled security feature lacks a file that it needs. Settings of
-//! disabled features cause notices.
+//! Tests that the server refuses to start if an enabled security feature lacks a file that it needs. Settings for
+//! disabled features produce notices.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn check_files(lines: &str) -> Result<Vec<String>, String> {
     })
 }
 
-/// Calls `load` with the configuration of a member of a three-server ensemble. The configuration begins with `lines`.
+/// Calls `load` with a configuration that begins with `lines` and describes one member of a three-server ensemble.
 fn load_with(lines: &str, load: impl FnOnce(&Path) -> Result<Vec<String>, ConfigError>) -> Result<Vec<String>, String> {
     let dir = tempfile::tempdir().unwrap();
     let here = dir.path().display().to_string();

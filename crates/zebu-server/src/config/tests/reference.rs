@@ -1,5 +1,5 @@
-//! Checks that the documentation describes every key in the table: `docs/configuration.md`, where the lists of keys are
-//! generated, and `docs/security.md`.
+//! Checks that every key in the key table is documented in `docs/configuration.md` (whose key lists are generated) or
+//! `docs/security.md`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -53,8 +53,8 @@ fn default_of(key: &Key, defaults: &Config) -> String {
     let upper = plain.to_uppercase();
     let mut texts = vec![plain.to_owned(), plain.to_lowercase(), upper];
     if debug == plain && plain.starts_with(char::is_uppercase) {
-        // The default is the name of an enum variant. In Java's configuration, names of hash functions are in upper
-        // case, and other names are in lower case.
+        // The default is the name of an enum variant. In Java's configuration, hash function names are uppercase and
+        // all other names are lowercase.
         texts.remove(0);
         texts.sort_by_key(|text| text.contains(|c: char| c.is_ascii_digit()) != text.contains(char::is_uppercase));
     }
@@ -89,7 +89,7 @@ fn default_of(key: &Key, defaults: &Config) -> String {
     found.map_or_else(|| NO_DEFAULT.to_owned(), |text| format!("`{text}`"))
 }
 
-/// Returns the unit or the allowed values of a key, as shown on the reference page.
+/// Returns a key's unit or allowed values, as shown on the reference page.
 fn values_of(key: &Key) -> String {
     let values = match key.meaning.set() {
         Some(Set::Flag(_) | Set::Switch(_)) => "`true`, `false`".to_owned(),

@@ -67,7 +67,7 @@ fn invalid_value_is_refused_with_its_line_and_the_allowed_values() {
     }
 }
 
-/// Lines from web pages often contain invisible characters, and look valid in every editor.
+/// Lines copied from web pages often contain invisible characters, yet look valid in any editor.
 #[test]
 fn invisible_characters_are_shown_in_errors() {
     for (line, shown, character) in [

@@ -1,4 +1,4 @@
-//! Tests how the values of TLS and SASL settings are read. `protection.rs` tests whether zebu supports these settings.
+//! Tests how TLS and SASL settings are parsed. `protection.rs` tests whether zebu supports these settings.
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};
 
@@ -16,7 +16,7 @@ pub(super) fn read(text: &str) -> Result<(Config, Vec<String>), String> {
     Ok((draft.config, notices.collect()))
 }
 
-/// Lines of a configuration file, each with the expected change to the default configuration.
+/// Configuration file lines, each paired with the change it should make to the default configuration.
 type Change = (&'static str, fn(&mut Config));
 type TlsChange = (&'static str, fn(&mut TlsSettings));
 

@@ -6,7 +6,7 @@ use super::super::sections::limit32;
 use super::super::*;
 use super::{MINIMUM, strip};
 
-/// Loads a minimal `zoo.cfg` from a directory that also contains `files`, each given with its name and contents.
+/// Loads a minimal `zoo.cfg` from a directory that also contains `files`, given as (name, contents) pairs.
 fn load_beside(files: &[(&str, &str)], properties: &SystemProperties) -> (Config, Vec<String>) {
     let dir = tempfile::tempdir().unwrap();
     for (name, text) in files {

@@ -1,4 +1,4 @@
-//! Tests that each key changes exactly one field of the configuration.
+//! Tests that each key changes exactly one configuration field.
 
 use super::super::sections::{limit32, limit64};
 use super::super::table::{self, Meaning, keys};
@@ -8,7 +8,7 @@ use super::{Loaded, MINIMUM, load_lines, load_with};
 /// A change to the default configuration.
 type Change = fn(&mut Config);
 
-/// Lines of a configuration file, each with the expected change to the default configuration.
+/// Configuration file lines, each paired with the change it should make to the default configuration.
 const CHANGES: &[(&str, Change)] = &[
     ("clientPort=2182", |c| {
         c.client = Some(Listen { host: None, port: 2182 })
@@ -487,7 +487,7 @@ fn collector_of_spans_may_come_from_the_environment() {
         endpoint(load("http://c:4318", line)).as_deref(),
         Some("http://[::1]:1/x/v1/traces")
     );
-    // The endpoint and invalid values appear in the log, so they must not contain the password.
+    // Both the endpoint and any invalid value are logged, so neither may contain the password.
     assert_eq!(
         endpoint(load("http://ann:secret@c", "")).as_deref(),
         Some("http://c/v1/traces")
