@@ -25,7 +25,7 @@ struct Space {
     total: u64,
 }
 
-/// A directory to which the server writes.
+/// A directory that the server writes to.
 struct Place {
     dir: PathBuf,
     /// The configured reserve in bytes; `None` for the default.
@@ -35,7 +35,7 @@ struct Place {
     reserve: AtomicU64,
 }
 
-/// Free disk space in the directories of a server.
+/// Free disk space in the server's directories.
 pub(crate) struct DiskRoom {
     places: Vec<Place>,
     /// Whether the log is on a different file system from the snapshots.
@@ -67,7 +67,7 @@ impl DiskRoom {
         }
     }
 
-    /// Returns whether a disk has less free space than its reserve.
+    /// Returns whether free space on any disk is below the reserve.
     pub(crate) fn is_low(&self) -> bool {
         self.is_low.load(Ordering::Relaxed)
     }
@@ -87,7 +87,7 @@ impl DiskRoom {
         ))
     }
 
-    /// Returns whether a snapshot of this size fits on its disk without using the reserve.
+    /// Returns whether a snapshot of this size fits on its disk without dipping into the reserve.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         // The first directory is `dataDir`, which contains the snapshots. The log may be on another, smaller disk.
         let data_dir = self.places.first();
@@ -101,8 +101,8 @@ impl DiskRoom {
         log_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
     }
 
-    /// Returns the number of bytes by which the log can grow without using the reserve. `None` if the log shares its
-    /// disk with the snapshots, or if the free space is not measured.
+    /// Returns how many bytes the log can grow without dipping into the reserve. Returns `None` if the log shares a
+    /// disk with the snapshots, or if free space is not being measured.
     pub(crate) fn separate_log_room(&self) -> Option<u64> {
         let place = self.places.last().filter(|_| self.log_is_apart)?;
         Some(place.free().saturating_sub(place.reserve()))
@@ -134,9 +134,9 @@ impl DiskRoom {
         pause
     }
 
-    /// Decides whether the disk is nearly full, and logs when this changes. Once the free space has fallen below the
-    /// reserve, it must reach 125 % of the reserve to count as sufficient again. Otherwise, every small file could
-    /// change the result.
+    /// Decides whether the disk is nearly full, and logs any change. Once free space has dropped below the reserve, it
+    /// must recover to 125% of the reserve to count as sufficient again. Otherwise, a single small file could flip the
+    /// result.
     fn judge(&self) {
         let was_low = self.is_low();
         let lacks_room = |place: &&Place| {

@@ -1,4 +1,4 @@
-//! Events for the node thread, and the queue in which they wait.
+//! Node thread events and their queue.
 
 use std::collections::VecDeque;
 use std::sync::mpsc::SyncSender;
@@ -20,11 +20,11 @@ const CLIENT_WORK_MAX: usize = 2048;
 const KEPT_EVENTS_MAX: usize = 4096;
 /// Assumed request size when estimating work from a byte count. Most requests are shorter.
 const BYTES_PER_REQUEST: usize = 64;
-/// Maximum number of transactions in an event that takes the [`Shortcut`]. With more, it is better that the sender
-/// continues its own work while the node thread handles the event.
+/// Maximum number of transactions in an event that takes the [`Shortcut`]. For larger events, the sender is better off
+/// continuing its own work while the node thread handles them.
 const SHORTCUT_TXNS_MAX: usize = 8;
 
-/// The [`Node`] of this server, which handles sessions and turns write requests into transactions.
+/// This server's [`Node`], which handles sessions and turns write requests into transactions.
 pub(crate) type ServerNode = Node<ConnHandle>;
 
 /// A query that runs on the node thread.
@@ -48,7 +48,7 @@ pub(crate) enum NodeEvent {
     Disconnected(ConnId),
     /// The log thread has made a batch durable.
     Logged(LogBatch),
-    /// An event of the ensemble.
+    /// An ensemble event.
     Peer(PeerEvent),
     /// Run a query on the node thread.
     Inspect(Inspection),
@@ -70,27 +70,28 @@ impl NodeEvent {
     }
 }
 
-/// Lets another thread run a step of the node while the node thread is asleep. A single write in an ensemble needs
-/// a dozen thread switches, which take much of its time.
+/// Lets another thread run a node step while the node thread is asleep. A single write in an ensemble involves a dozen
+/// thread switches, which account for much of its latency.
 pub(crate) trait Shortcut: Send + Sync {
-    /// Handles the event as the node thread would. Returns the event if the node thread has to handle it.
+    /// Handles the event as the node thread would. Hands the event back if only the node thread can handle it.
     fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent>;
 }
 
 /// A queue that yields all server and ensemble events at once, but only a limited number of client events at a time.
 /// Otherwise, 100,000 connections closing together would delay everything else.
 ///
-/// The queue cannot grow without bound, because the numbers of connections and of requests in flight are limited.
+/// The queue cannot grow without bound, because both connections and in-flight requests are limited.
 pub(crate) struct NodeQueue {
     waiting: Mutex<Waiting>,
-    /// Set once the node thread runs.
+    /// Set once the node thread is running.
     shortcut: OnceLock<Weak<dyn Shortcut>>,
 }
 
 struct Waiting {
     clients: VecDeque<NodeEvent>,
     others: Vec<NodeEvent>,
-    /// The reader, while it sleeps. Parking a thread costs less than a condition variable.
+    /// The thread that reads this queue, while it is asleep. Parking a thread is cheaper than using a condition
+    /// variable.
     sleeper: Option<Thread>,
 }
 
@@ -126,8 +127,8 @@ impl NodeQueue {
         }
     }
 
-    /// Adds an event about `txns` transactions. If these are few and the node thread is asleep, the calling thread
-    /// handles the event itself. The caller must therefore hold no lock.
+    /// Adds an event that covers `txns` transactions. If there are only a few and the node thread is asleep, the
+    /// calling thread handles the event itself, so the caller must not hold any locks.
     pub(crate) fn push_or_handle(&self, txns: usize, event: NodeEvent) {
         let shortcut = self.shortcut.get().filter(|_| txns <= SHORTCUT_TXNS_MAX);
         let unhandled = match shortcut.and_then(Weak::upgrade) {
@@ -144,7 +145,7 @@ impl NodeQueue {
         let _ = self.shortcut.set(shortcut);
     }
 
-    /// Makes the node thread run a step, although nothing has happened.
+    /// Makes the node thread run a step even though no event has arrived.
     pub(crate) fn wake(&self) {
         self.push(NodeEvent::Inspect(Box::new(|_| {})));
     }
@@ -170,8 +171,8 @@ impl NodeQueue {
         Some(waiting.clients.len() + waiting.others.len())
     }
 
-    /// Moves events into `batch`, which must be empty: first all events of the server and its ensemble, then a limited
-    /// number of client events. Waits for up to `timeout` if the queue is empty.
+    /// Moves events into `batch`, which must be empty: first all server and ensemble events, then a limited number of
+    /// client events. Waits up to `timeout` if the queue is empty.
     pub(crate) fn take(&self, batch: &mut Vec<NodeEvent>, timeout: Duration) {
         let mut waiting = self.waiting.lock();
         if waiting.is_empty() && !timeout.is_zero() {

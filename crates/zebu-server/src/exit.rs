@@ -1,4 +1,4 @@
-//! Reasons why a server stops, and the exit codes of its process.
+//! Shutdown reasons and process exit codes.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum ExitCode {
-    /// The server was stopped by request.
+    /// The server was stopped on request.
     Finished = 0,
     /// An unexpected error, such as a panic or a port that is already in use.
     UnexpectedError = 1,
@@ -61,7 +61,7 @@ impl ExitCode {
         }
     }
 
-    /// Returns the code as a number.
+    /// Returns the numeric exit code.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8

@@ -1,4 +1,4 @@
-//! Pages in `docs/` whose last part is generated from the code by a test.
+//! Pages in `docs/` that end with a section generated from the code by a test.
 
 use std::path::{Path, PathBuf};
 

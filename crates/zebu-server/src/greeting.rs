@@ -1,7 +1,7 @@
 //! Detects and establishes TLS on new connections to client ports.
 //!
-//! A handshake takes about a millisecond of CPU time. Separate threads run the handshakes, so if a thousand clients
-//! connect at the same time, they do not delay the clients that are already connected.
+//! A handshake takes about a millisecond of CPU time. Handshakes run on separate threads, so a thousand clients
+//! connecting at once do not delay those already connected.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -21,19 +21,20 @@ use crate::accepted::{Accepted, InTurn, LINGER_TIMEOUT, Secured, prepare};
 use crate::shared::Shared;
 use crate::thread::PanicGuard;
 
-/// Time limit for a client to begin the TLS handshake, and again for completing it. Source: `SslHandler` of Netty.
+/// How long a client has to start the TLS handshake. It then has the same time again to complete it. Source: Netty's
+/// `SslHandler`.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent handshakes per port. Further clients wait their turn, and the wait does not count
 /// toward their timeout. Without this limit, a burst of tens of thousands of clients would make every handshake time
 /// out.
 const TURNS: usize = 1000;
-/// After this time, a handshake continues but no longer counts toward the maximum number of concurrent handshakes. A
-/// silent client therefore does not delay others for long.
+/// After this long, a handshake no longer counts toward the concurrent handshake limit, although it keeps running. A
+/// silent client therefore cannot delay others for long.
 const TURN: Duration = Duration::from_secs(1);
 
 /// A connection after its TLS handshake, with the client's certificate.
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
-/// The cause of a failed TLS handshake, and the connection.
+/// Why a TLS handshake failed, along with the connection.
 type Failed = (String, TcpStream);
 /// A connection ready to be served, with its TLS state if any. On error, the socket is returned if the client still
 /// needs to receive a TLS alert.
@@ -54,7 +55,7 @@ pub(crate) struct Port {
     turns: Semaphore,
 }
 
-/// Handles the new connections that this thread receives, until the server stops.
+/// Handles new connections passed to this thread until the server stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut accepted: UnboundedReceiver<(Arc<Port>, Accepted)>) {
     let mut end = shared.end();
     loop {
@@ -172,9 +173,9 @@ impl Port {
     /// Waits until the client has begun the TLS handshake and a slot for it is free, then performs the handshake.
     /// Returns `None` if the client exceeds a time limit.
     ///
-    /// A client that does not use TLS gets no TLS alert: a ZooKeeper client would interpret the alert as the beginning
-    /// of a 350 MB packet. Some clients allocate that memory, and others wait for the rest of the packet, even after
-    /// they have connected to another server. Source: `SslHandler.decodeJdkCompatible` of Netty.
+    /// A client that does not use TLS gets no TLS alert, because a ZooKeeper client would read the alert as the start
+    /// of a 350 MB packet. Some clients allocate that much memory; others keep waiting for the rest of the packet, even
+    /// after connecting to another server. Source: Netty's `SslHandler.decodeJdkCompatible`.
     async fn shake_hands(&self, socket: TcpStream) -> Option<Result<Greeted, Failed>> {
         let mut first = [0; 5];
         let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await;
@@ -224,7 +225,7 @@ impl Port {
     }
 }
 
-/// Returns the identities that a trusted certificate proves.
+/// Returns the identities established by a trusted certificate.
 pub(crate) fn ids_of_certificate(
     shared: &Shared,
     certificate: &PeerCertificate,
@@ -275,7 +276,7 @@ mod tests {
     use crate::stalled_tests::support::connect;
     use crate::{Config, Server};
 
-    /// ZooKeeper clients that do not use TLS would interpret the bytes of a TLS alert as the length of a packet.
+    /// A ZooKeeper client that does not use TLS would misread a TLS alert as a packet length.
     #[test]
     fn only_clients_that_use_tls_receive_an_alert() {
         let dir = tempfile::tempdir().unwrap();
@@ -290,7 +291,7 @@ mod tests {
         let answer = |portions: &[&[u8]]| {
             let mut socket = connect(server.secure_client_address().unwrap());
             for portion in portions {
-                // Ignore errors: the server may close the connection after the first portion.
+                // Ignore errors: the server may close the connection after the first chunk.
                 let _ = socket.write_all(portion);
             }
             let mut answer = Vec::new();

@@ -1,4 +1,4 @@
-//! Handles the first frame of a connection: either a four-letter word, or the request for a session.
+//! Handles a connection's first frame: either a four-letter word or a session request.
 
 use std::sync::atomic::Ordering;
 
@@ -14,12 +14,12 @@ use crate::requests::{Flow, Handled};
 use crate::shared::Shared;
 use crate::words::Word;
 
-/// Maximum size of the first frame of a connection. Normally, this frame is 45 bytes long. No valid client sends a much
-/// larger frame.
+/// Maximum size of a connection's first frame. The frame is normally 45 bytes long, and no valid client sends a much
+/// larger one.
 const CONNECT_BYTES_MAX: usize = 8 << 10;
 
-/// Handles the first frame, if it is complete. Returns [`Flow::Wait`] if the node thread has to check the request for a
-/// session first.
+/// Handles the first frame if it is complete. Returns [`Flow::Wait`] if the node thread must check the session request
+/// first.
 pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handled {
     let Some((first, rest)) = bytes.split_first_chunk::<4>() else {
         return (0, Flow::Read);

@@ -8,20 +8,20 @@ use zebu_proto::Millis;
 /// Interval between checks of all connections, and thus between heartbeats.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Shows whether the threads that serve clients are running. One of these threads updates this value at each periodic
-/// check of all connections.
+/// Shows whether the client-serving threads are running. One of them updates it on each periodic check of all
+/// connections.
 #[derive(Default)]
 pub(crate) struct Heartbeat {
     /// Time of the last heartbeat.
     last: AtomicU64,
     /// How late the last heartbeat was, in milliseconds.
     late_ms: AtomicU64,
-    /// Total delay of all heartbeats since the last call of [`Heartbeat::served_ms`], in milliseconds.
+    /// Total heartbeat delay since the last call to [`Heartbeat::served_ms`], in milliseconds.
     missed_ms: AtomicU64,
 }
 
 impl Heartbeat {
-    /// Records that clients are being served at the time `now`.
+    /// Records that clients are being served as of `now`.
     pub(crate) fn beat(&self, now: Millis) {
         let last = Millis(self.last.load(Ordering::Relaxed));
         let late_ms = now.since(last.plus(interval_ms()));

@@ -8,11 +8,11 @@ use zebu_proto::WallMillis;
 /// The ZooKeeper release that this server is compatible with, in a form that clients can parse, followed by zebu's own
 /// version.
 const VERSION: &str = concat!("3.9.5-zebu-", env!("CARGO_PKG_VERSION"));
-/// Date of the source code in seconds since 1970-01-01, set by the build script.
+/// Source timestamp in seconds since 1970-01-01, set by the build script.
 const SOURCE_SECONDS: &str = env!("ZEBU_SOURCE_SECONDS");
 
-/// Returns the version and the build date, as shown to clients and monitors: `3.9.5-zebu-0.1.0, built on 2026-02-11
-/// 20:18 UTC`. The variable `ZEBU_BUILT_ON` replaces the date at build time.
+/// Returns the version and build date as shown to clients and monitoring tools: `3.9.5-zebu-0.1.0, built on 2026-02-11
+/// 20:18 UTC`. Setting `ZEBU_BUILT_ON` at build time overrides the date.
 #[must_use]
 pub fn version() -> String {
     let built_on = option_env!("ZEBU_BUILT_ON")
@@ -20,7 +20,7 @@ pub fn version() -> String {
     format!("{VERSION}, built on {built_on}")
 }
 
-/// Formats a date and time to the minute, like the build date of Java ZooKeeper.
+/// Formats a date and time to the minute, like Java ZooKeeper's build date.
 fn built_on(seconds: i64) -> String {
     let (days, minute) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) / 60);
     let (year, month, day) = civil(days);
@@ -43,8 +43,8 @@ impl Display for Decimal {
     }
 }
 
-/// An IP address in Java's format, which has all eight groups of an IPv6 address: `127.0.0.1`, `0:0:0:0:0:0:0:1`. In
-/// the authentication scheme `ip`, this text is the id of a client.
+/// An IP address in Java's format, which spells out all eight IPv6 groups: `127.0.0.1`, `0:0:0:0:0:0:0:1`. The `ip`
+/// authentication scheme uses this string as the client's id.
 ///
 /// Source: `InetAddress.getHostAddress`, `IPAuthenticationProvider`.
 pub(crate) struct Host(pub(crate) IpAddr);
@@ -62,7 +62,7 @@ impl Display for Host {
     }
 }
 
-/// An address in Java's format for sockets: `/127.0.0.1:2181`, `/[0:0:0:0:0:0:0:1]:2181`.
+/// A socket address in Java's format: `/127.0.0.1:2181`, `/[0:0:0:0:0:0:0:1]:2181`.
 pub(crate) struct Address(pub(crate) SocketAddr);
 
 impl Display for Address {
@@ -75,7 +75,7 @@ impl Display for Address {
     }
 }
 
-/// A time in the format of `java.util.Date` in UTC: `Mon Nov 23 15:48:06 UTC 2026`.
+/// A UTC timestamp in `java.util.Date` format: `Mon Nov 23 15:48:06 UTC 2026`.
 pub(crate) struct Date(pub(crate) WallMillis);
 
 impl Display for Date {
@@ -106,8 +106,8 @@ impl Display for Date {
     }
 }
 
-/// Converts days since 1970-01-01 to year, month and day of the Gregorian calendar. The calculation begins each year in
-/// March, so that the leap day is the last day of the year.
+/// Converts days since 1970-01-01 to a Gregorian year, month and day. The calculation starts each year in March, so
+/// that the leap day falls at the end of the year.
 fn civil(days: i64) -> (i64, i64, i64) {
     /// Days from March 1 of year 0 to 1970-01-01.
     const EPOCH: i64 = 719_468;

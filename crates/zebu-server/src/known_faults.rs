@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 /// How long repeats of an error from the same address are suppressed after it is logged.
 const QUIET: Duration = Duration::from_secs(3600);
-/// Maximum number of errors to remember. Beyond this number, new errors are treated as repetitions.
+/// Maximum number of errors to remember. Beyond this, new errors are treated as repeats.
 const REMEMBERED_MAX: usize = 256;
 
-/// Errors that were logged recently, with the address of the client that caused them.
+/// Recently logged errors, each with the address of the client that caused it.
 #[derive(Default)]
 pub(crate) struct KnownFaults(Mutex<BTreeMap<(IpAddr, Cow<'static, str>), Instant>>);
 

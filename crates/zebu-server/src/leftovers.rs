@@ -11,7 +11,7 @@ use zebu_node::{Swept, WatchTable};
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Number of watches removed per lock of the table. One batch takes about 100 microseconds.
+/// Number of watches removed each time the watch table is locked. One batch takes about 100 microseconds.
 const WATCHES_PER_LOCK: usize = 256;
 
 /// How long to wait until freed memory can be returned to the operating system. This is slightly longer than mimalloc
@@ -67,15 +67,15 @@ pub(crate) fn free(shared: &Arc<Shared>, value: impl Send + 'static) {
 /// Calls [`return_memory`] after a delay long enough for the allocator to release everything freed so far. Shutdown
 /// does not wait for this.
 fn return_memory_later() {
-    // If no thread can be started, another thread returns the memory at some later time.
+    // If the thread cannot be started, some other thread will return the memory eventually.
     let _ = thread::Builder::new().name("zebu-memory".into()).spawn(|| {
         thread::sleep(RETURN_DELAY);
         return_memory();
     });
 }
 
-/// Makes the allocator return memory to the operating system, if the memory has been free for long enough. The calling
-/// thread does this work.
+/// Makes the allocator return memory to the operating system once it has been free for long enough. The work runs on
+/// the calling thread.
 ///
 /// mimalloc does not return memory when a thread frees blocks allocated by another thread. That work, up to 70 ms per
 /// gigabyte, falls to the next thread that frees a whole page of its own, which would often be the node thread. To do

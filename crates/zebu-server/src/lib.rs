@@ -1,4 +1,4 @@
-//! A ZooKeeper server that can be embedded into a program or run on its own.
+//! A ZooKeeper server that can be embedded in a program or run on its own.
 //!
 //! ```
 //! use zebu_server::{Config, Server};
@@ -12,8 +12,8 @@
 //! # }
 //! ```
 //!
-//! The crate is not published. Add it to the `Cargo.toml` of your program with the path to a copy of the repository, or
-//! with `git` and the repository's address instead of `path`. The example also uses the crate `tempfile`:
+//! The crate is not published. Add it to your `Cargo.toml` with `path` pointing to a copy of the repository, or with
+//! `git` and the repository URL. The example also uses the `tempfile` crate:
 //!
 //! ```toml
 //! [dev-dependencies]
@@ -33,7 +33,7 @@
 //! | log | `log_thread` | the transaction log, while the node thread has other work |
 //! | snapshots | `snapshots` | snapshot files; deletes old ones |
 //!
-//! `shared` contains the state that all threads use.
+//! The `shared` module holds the state used by all threads.
 
 pub mod config;
 

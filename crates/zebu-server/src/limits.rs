@@ -28,8 +28,8 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// Cap on the room that one reply needs under [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply larger than
-/// the hard limit could never be sent.
+/// Maximum headroom that a single reply needs below [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply larger
+/// than the hard limit could never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
@@ -43,8 +43,7 @@ const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
 const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
-/// Maximum total size of the large frames that the server receives at the same time. Other large frames wait in the
-/// sockets.
+/// Maximum total size of large frames being received at once. Further large frames wait in their sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// This much of a frame is always read, even if other connections have used up the memory for large frames.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
@@ -55,7 +54,7 @@ const ROOM_UNIT: usize = 1 << 10;
 /// handled yet.
 const PARTIAL_BYTES_GATHERED_MAX: usize = PARTIAL_BYTES_TOTAL_MAX / 4;
 
-/// Counts the memory held by all connections, and decides whether they may hold more.
+/// Tracks the memory held by all connections, and decides whether they may use more.
 pub(crate) struct Limits {
     requests_max: usize,
     /// Server-wide maximum number of requests in flight (`request_throttle_max_requests`). Once it is reached, every
@@ -79,16 +78,16 @@ pub(crate) struct Limits {
     below: Notify,
 }
 
-/// Memory used by all connections at one moment.
+/// A snapshot of the memory used by all connections.
 pub(crate) struct Held {
     /// Number of requests in flight. `request_bytes` is their total size.
     pub(crate) requests: usize,
     pub(crate) request_bytes: usize,
-    /// Unsent bytes of replies.
+    /// Reply bytes not yet sent.
     pub(crate) unsent_bytes: usize,
-    /// Bytes of incomplete requests.
+    /// Bytes held by partially received requests.
     pub(crate) partial_bytes: usize,
-    /// Number of connections that are paused until other connections use less memory.
+    /// Number of connections paused until other connections free up memory.
     pub(crate) waiters: usize,
 }
 
@@ -116,7 +115,7 @@ impl Limits {
         self.requests.load(Ordering::Relaxed)
     }
 
-    /// Returns all counters, for a report.
+    /// Returns all counters for reporting.
     pub(crate) fn held(&self) -> Held {
         Held {
             requests: self.outstanding(),
@@ -154,8 +153,8 @@ impl Limits {
         self.requests.load(Ordering::Relaxed) < self.requests_max && bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Returns how many more requests can be submitted before the total number in flight reaches its maximum.
-    /// `gathered` is the number of requests that are about to be submitted. They count as in flight.
+    /// Returns how many more requests can be submitted before the total in flight reaches its limit. `gathered` is the
+    /// number of requests about to be submitted, which count as in flight.
     pub(crate) fn room(&self, gathered: usize) -> usize {
         match self.throttle_max {
             None => usize::MAX,
@@ -163,7 +162,7 @@ impl Limits {
         }
     }
 
-    /// If the connections use too much memory, waits until some of it is released, but no longer than `stall`.
+    /// If connections are using too much memory, waits up to `stall` for some to be released.
     pub(crate) async fn below_hard_bound(&self) {
         let _waiter = Waiter::new(&self.waiters);
         let notified = self.below.notified();
@@ -204,7 +203,7 @@ impl Limits {
         self.unsent_bytes.load(Ordering::Relaxed) + self.replaced_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of bytes by which unsent replies exceed [`UNSENT_BYTES_TOTAL_MAX`], or 0.
+    /// Returns how many bytes unsent replies are over [`UNSENT_BYTES_TOTAL_MAX`], or 0 if they are within it.
     pub(crate) fn unsent_excess(&self) -> usize {
         self.unsent_total().saturating_sub(UNSENT_BYTES_TOTAL_MAX)
     }
@@ -238,7 +237,7 @@ impl Limits {
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
     }
 
-    /// Returns whether deferred requests use so much memory that the server must read as few more as possible.
+    /// Returns whether deferred requests use so much memory that the server must keep further reading to a minimum.
     pub(crate) fn is_crowded(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }
@@ -264,14 +263,15 @@ pub(crate) struct FrameRoom {
     wanted: AtomicUsize,
 }
 
-/// Memory reserved for one frame, until this value is dropped.
+/// Memory reserved for one frame, released on drop.
 pub(crate) struct Reserved {
     /// Length of the frame.
     pub(crate) bytes: usize,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Waits until memory for a frame is reserved. The frame keeps its place in the queue until this value is dropped.
+/// A future that resolves once memory has been reserved for a frame. The frame keeps its place in the queue until the
+/// future is dropped.
 pub(crate) type Reserving = Pin<Box<dyn Future<Output = Reserved> + Send>>;
 
 impl FrameRoom {
@@ -319,7 +319,7 @@ impl FrameRoom {
     }
 }
 
-/// Counts the memory that a frame is waiting for, until this value is dropped.
+/// Guard that counts the memory a frame is waiting for until dropped.
 struct Wanted {
     room: Arc<FrameRoom>,
     bytes: usize,
@@ -389,7 +389,7 @@ impl LargeRequests {
     }
 }
 
-/// Counts the large requests that one connection has in flight. When this value is dropped, they no longer count.
+/// Tracks one connection's in-flight large requests. Dropping it removes them from the total.
 pub(crate) struct LargeShare {
     threshold: usize,
     bytes_max: usize,

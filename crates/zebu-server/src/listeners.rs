@@ -51,8 +51,8 @@ fn bind_to(address: SocketAddr, backlog: Option<u32>) -> Result<TcpListener, Sta
     listen().map_err(|source| StartError::Bind { address, source })
 }
 
-/// Returns the address of a client or another server in its usual form. A socket for IPv6 reports `10.0.0.7` as
-/// `::ffff:10.0.0.7`.
+/// Returns a client's or server's address in canonical form. This is needed because an IPv6 socket reports `10.0.0.7`
+/// as `::ffff:10.0.0.7`.
 pub(crate) fn canonical(peer: SocketAddr) -> SocketAddr {
     match peer.ip().to_canonical() {
         address @ IpAddr::V4(_) => SocketAddr::new(address, peer.port()),

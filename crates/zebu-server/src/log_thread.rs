@@ -17,7 +17,7 @@ use crate::shared::Shared;
 use crate::stats::Collected;
 use crate::thread::guarded;
 
-/// Writer of the current log file; `None` while log files are truncated or replaced.
+/// Writer for the current log file; `None` while log files are being truncated or replaced.
 type Writer = Arc<Mutex<Option<LogWriter>>>;
 
 /// The transaction log. Either the node thread or the log thread writes to it, never both at the same time.
@@ -85,7 +85,7 @@ impl Log {
         self.shared.log_bytes.load(Ordering::Relaxed)
     }
 
-    /// Waits until the log thread has ended.
+    /// Waits for the log thread to exit.
     pub(crate) fn stop(&mut self) {
         self.batches = None;
         if let Some(thread) = self.thread.take() {
@@ -166,7 +166,7 @@ mod tests {
     use crate::stalled_tests::{end_of, support};
     use crate::{Config, Server};
 
-    /// Returns a batch that contains the server's next transaction. The transaction closes a session.
+    /// Returns a batch containing the server's next transaction, which closes a session.
     fn batch(shared: &Shared) -> LogBatch {
         let replica = shared.replica.read();
         let now = |mono| Now {

@@ -1,4 +1,4 @@
-//! Reads long lists of children in several steps, so that the applied state is never locked for long.
+//! Reads long child lists in several steps, so that the applied state is never locked for long.
 //!
 //! Connections that request the children of the same node read the list together, and their replies share its bytes.
 
@@ -13,7 +13,7 @@ use zebu_proto::Millis;
 /// Number of node slots scanned per lock of the applied state. One scan takes a few hundred microseconds. Other clients
 /// on the same thread wait for one such scan per connection that is reading a list.
 const PORTION: usize = 64_000;
-/// How long a list of children is kept after its last use, in milliseconds.
+/// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
 
 /// Child lists that are being read or were read recently, keyed by parent path.
@@ -29,8 +29,8 @@ pub(crate) struct LongList {
 }
 
 impl LongLists {
-    /// Returns the shared list of children of the node at `path`, which may still be incomplete. Starts a new list if
-    /// there is none for the current tree.
+    /// Returns the shared child list for the node at `path`, which may still be incomplete. Starts a new list if there
+    /// is none for the current tree.
     pub(crate) fn get(&self, path: String, generation: u64, now: Millis) -> Arc<LongList> {
         let new = || {
             Arc::new(LongList {
@@ -48,7 +48,7 @@ impl LongLists {
         list.clone()
     }
 
-    /// Removes lists of children that have not been used for a while.
+    /// Removes child lists that have not been used for a while.
     pub(crate) fn forget_unused(&self, now: Millis) {
         let mut unused = Vec::new();
         self.0.lock().retain(|_, list| {

@@ -15,7 +15,7 @@ use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 use crate::thread::guarded;
 
-/// Writes the first snapshot if one is needed, and removes what an interrupted restore has left.
+/// Writes the first snapshot if one is needed, and cleans up after an interrupted restore.
 ///
 /// # Errors
 /// If the disk fails.
@@ -38,8 +38,8 @@ pub(crate) fn start_writers(shared: &Arc<Shared>) -> io::Result<ServerHost> {
     Ok(ServerHost::new(shared.clone(), log, snapshots))
 }
 
-/// The node thread of a standalone server that is starting. The thread waits for the disk while its caller starts the
-/// other threads, and requests wait in the queue. Dropping this value ends the thread.
+/// A standalone server's node thread during startup. It waits for the disk while the caller starts the other threads;
+/// meanwhile, requests wait in the queue. Dropping this value stops the thread.
 pub(crate) struct StartingAlone {
     prepared: Receiver<Result<(), StoreError>>,
     host: Sender<ServerHost>,
@@ -60,7 +60,7 @@ impl StartingAlone {
         let thread = guarded(shared, "zebu-node", move || {
             let result = prepare_disk(&of_thread, needs_snapshot);
             let is_prepared = result.is_ok();
-            // Sending fails only if the start has already failed for another reason.
+            // Sending fails only if startup has already failed for another reason.
             let _ = report.send(result);
             match given.recv() {
                 Ok(host) if is_prepared => node_thread::run(&of_thread, Alone::new(node, host)),
@@ -71,10 +71,10 @@ impl StartingAlone {
         Ok((thread, Self { prepared, host }))
     }
 
-    /// Lets the node thread serve as soon as the disk is prepared, and waits until then.
+    /// Waits until the disk is prepared, at which point the node thread starts serving.
     ///
     /// # Errors
-    /// The error of [`prepare_disk`].
+    /// Any error from [`prepare_disk`].
     pub(crate) fn finish(self, host: ServerHost) -> Result<(), StoreError> {
         // The channels are closed only if the thread has panicked, which stops the server with an error.
         let _ = self.host.send(host);

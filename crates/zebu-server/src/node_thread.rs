@@ -23,10 +23,9 @@ use crate::restore::RestoreSteps;
 use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 
-/// If this process was paused for at least this many milliseconds, a warning is logged.
+/// Minimum process pause that triggers a warning, in milliseconds.
 const PAUSE_MS: u64 = 1000;
-/// Minimum length of a pause that is included in the statistics, in milliseconds. Shorter pauses occur all the time on
-/// a busy machine.
+/// Minimum pause recorded in the statistics, in milliseconds. Shorter pauses happen all the time on a busy machine.
 const PAUSE_MS_MIN: u64 = 10;
 /// How long a stopping leader waits for accepted transactions to be committed, in milliseconds.
 const HANDOVER_MS_MAX: u64 = 1000;
@@ -40,22 +39,22 @@ pub(crate) trait Driver: Send + 'static {
     /// Returns the node.
     fn node(&self) -> &ServerNode;
 
-    /// Returns the object that gives access to this server's clients, applied state and log.
+    /// Returns the handle to this server's clients, applied state and log.
     fn host(&mut self) -> &mut ServerHost;
 
-    /// Returns the time at which [`Driver::turn`] must be called next, even if no event has arrived by then.
+    /// Returns the deadline for the next call to [`Driver::turn`], which applies even if no event arrives.
     fn deadline(&self) -> Millis;
 
     /// Called once, when the thread starts.
     fn begin(&mut self) -> Result<(), Stopped>;
 
-    /// Handles one event of a batch. `now` is the time at which the batch began.
+    /// Handles one event from a batch. `now` is the batch's start time.
     fn handle(&mut self, event: NodeEvent, now: Now) -> Result<(), Stopped>;
 
     /// Performs one step of restoring the tree from a snapshot. See [`zebu_node::Node::restore`].
     fn restore(&mut self, step: RestoreStep, now: Now) -> Option<Zxid>;
 
-    /// Called after all events of a batch.
+    /// Called after every event in a batch has been handled.
     fn turn(&mut self) -> Result<(), Stopped>;
 
     /// Called when the server begins to shut down.
@@ -100,15 +99,15 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     shared.node_has_ended();
 }
 
-/// Holds the driver. A thread must lock this value to run a step of the node. The node thread unlocks it only to wait for
-/// events.
+/// Holds the driver. A thread must hold this lock to run a node step. The node thread releases it only while waiting
+/// for events.
 struct Seat<D> {
     shared: Arc<Shared>,
-    /// `None` once the node thread is ending.
+    /// `None` once the node thread is shutting down.
     driver: Option<D>,
-    /// The time at which the node thread wakes up by itself.
+    /// When the node thread will wake up on its own.
     asleep_until: Millis,
-    /// Whether a step on another thread has failed or panicked. No further step may follow.
+    /// Whether a step on another thread has failed or panicked. If so, no further steps may run.
     has_failed: bool,
 }
 
@@ -143,7 +142,7 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns the time at which the next step is due, even without an event.
+/// Returns the deadline for the next step, which applies even if no event arrives.
 fn next_step(driver: &mut impl Driver) -> Millis {
     match driver.host().replies.has_more() {
         true => Millis(0),
@@ -156,14 +155,15 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
-        // An unlocked seat is not enough: the node thread may have taken earlier events, and be about to lock it. Leave
-        // deadlines to the node thread too, because it reads what has arrived before it acts on them.
+        // Getting the lock is not enough: the node thread may have dequeued earlier events and be about to take the
+        // lock itself. Also leave expired deadlines to the node thread, because it reads pending events before acting
+        // on a deadline.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
         }
         let _handling = activity::during(Activity::HandleEvents);
-        // Set the flag first, so that it also stays set after a panic.
+        // Set `has_failed` first, so that it stays set if the step panics.
         seat.has_failed = true;
         seat.has_failed = handle_all(&shared, seat.driver(), &mut vec![event]).is_err();
         if seat.has_failed || next_step(seat.driver()) < until {
@@ -173,7 +173,7 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
     }
 }
 
-/// Handles a batch of events and all work that results from it. Returns whether the server has to stop.
+/// Handles a batch of events and all resulting work. Returns whether the server must stop.
 fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEvent>) -> Result<bool, Stopped> {
     let started = Instant::now();
     let now = shared.clock.now();
@@ -227,7 +227,7 @@ fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEv
     Ok(is_stopping)
 }
 
-/// Finishes the requests that were accepted before the server began to stop.
+/// Finishes the requests accepted before shutdown began.
 fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     let mut events = Vec::new();
     let deadline = shared.clock.mono().plus(HANDOVER_MS_MAX);
@@ -268,7 +268,7 @@ fn warn_of_odd_nodes(tree: &Tree) {
     }
 }
 
-/// Drives the node of a standalone server.
+/// Drives the node on a standalone server.
 pub(crate) struct Alone {
     node: ServerNode,
     host: ServerHost,
@@ -382,7 +382,7 @@ impl Driver for Alone {
     }
 }
 
-/// Gives the node access to the clients, the applied state and the log of this server.
+/// Gives the node access to this server's clients, applied state and log.
 pub(crate) struct ServerHost {
     pub(crate) shared: Arc<Shared>,
     pub(crate) log: Log,
@@ -393,13 +393,13 @@ pub(crate) struct ServerHost {
     /// Whether only the log thread writes the log. This is the case in an ensemble, where the other servers can form a
     /// quorum without waiting for this server's disk.
     log_is_elsewhere: bool,
-    /// How long the node thread has waited for the disk since the last call of `take_disk_time`.
+    /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
     disk_time: Duration,
     /// How long the node thread has waited for the disk since the last check for expired sessions, in milliseconds.
     disk_wait_ms: u64,
     /// Number of transactions applied since the server started.
     pub(crate) applied_count: u64,
-    /// Until this time, no further difference from the leader's tree is logged.
+    /// Further divergences from the leader's tree are not logged until this time.
     next_divergence_log: Millis,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct Outbox {
     records: Option<Arc<Mutex<Records>>>,
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
-    /// Number of bytes in the current chunk that are not written yet.
+    /// Number of bytes in the current chunk that have not been written yet.
     writing: AtomicUsize,
     /// Whether the current chunk is a value shared with the tree.
     writes_shared: AtomicBool,
@@ -35,7 +35,7 @@ pub(crate) struct Outbox {
     written: AtomicU64,
 }
 
-/// Output that waits to be written.
+/// Output waiting to be written.
 pub(crate) struct Queue {
     pub(crate) rope: Rope,
     pub(crate) stats: ConnStats,
@@ -61,21 +61,20 @@ struct Writer {
 
 /// Where a connection's output is written: either to the socket, or to the TLS layer in front of the socket.
 trait Sink {
-    /// Accepts a prefix of `bytes`, and returns its length.
+    /// Writes as much of `bytes` as the sink accepts, and returns the number of bytes written.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if the socket accepts no more at the moment. After any other error, the connection
-    /// is closed.
+    /// [`io::ErrorKind::WouldBlock`] if the socket is currently full. Any other error closes the connection.
     fn send(&mut self, bytes: &[u8]) -> io::Result<usize>;
 
     /// Writes any bytes still buffered in the sink to the socket.
     ///
     /// # Errors
-    /// The same as for [`Sink::send`].
+    /// Same as for [`Sink::send`].
     fn finish(&mut self) -> io::Result<()>;
 }
 
-/// The socket of a connection, either without TLS or below the TLS layer.
+/// A connection's raw socket, used either directly or underneath the TLS layer.
 struct Socket<'a>(&'a OwnedWriteHalf);
 
 impl Write for Socket<'_> {
@@ -102,7 +101,7 @@ impl Sink for Socket<'_> {
     }
 }
 
-/// Encrypts the bytes of an outbox.
+/// Encrypts an outbox's output.
 struct Encrypted<'a> {
     records: &'a mut Records,
     socket: Socket<'a>,
@@ -133,8 +132,8 @@ pub(crate) enum Flushed {
 /// a long child list would monopolize the thread until the list is complete.
 const WRITTEN_AT_ONCE_MAX: usize = 1 << 20;
 
-/// A longer reply counts toward the memory limits immediately. Shorter replies are counted together, because all threads
-/// compete for the one counter.
+/// A reply longer than this counts toward the memory limits immediately. Shorter replies are counted in batches,
+/// because all threads contend for a single counter.
 const COUNTED_AT_ONCE_BYTES: usize = 16 << 10;
 
 /// Maximum size of a buffer that is kept for reuse.
@@ -149,7 +148,7 @@ thread_local! {
 }
 
 impl Outbox {
-    /// Creates the outbox of a connection. `records` encrypts the output, if the client uses TLS.
+    /// Creates a connection's outbox. `records` encrypts the output if the client uses TLS.
     pub(crate) fn new(socket: OwnedWriteHalf, records: Option<Arc<Mutex<Records>>>) -> Self {
         let queue = Queue {
             rope: Rope::default(),
@@ -187,12 +186,12 @@ impl Outbox {
         self.queue.lock()
     }
 
-    /// Returns the number of waiting bytes.
+    /// Returns the number of bytes waiting to be sent.
     pub(crate) fn len(&self) -> usize {
         self.len_with(&self.queue.lock())
     }
 
-    /// Returns the number of unsent bytes. The caller has already locked the queue.
+    /// Returns the number of unsent bytes, for callers that already hold the queue lock.
     pub(crate) fn len_with(&self, queue: &Queue) -> usize {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
@@ -242,7 +241,7 @@ impl Outbox {
         queue.counted_shared = limits.unsent_shared(queue.counted_shared, shared);
     }
 
-    /// Returns how many unsent bytes of this connection are counted toward the memory limits.
+    /// Returns how many of this connection's unsent bytes count toward the memory limits.
     pub(crate) fn counted(&self) -> usize {
         self.queue.lock().counted
     }
@@ -265,7 +264,7 @@ impl Outbox {
         true
     }
 
-    /// Drops the waiting output. Nothing is queued or written afterwards.
+    /// Discards pending output. Nothing is queued or written afterwards.
     pub(crate) fn give_up(&self, limits: &Limits) {
         let mut queue = self.queue.lock();
         queue.is_over = true;
@@ -293,8 +292,7 @@ impl Outbox {
         }
     }
 
-    /// Writes output until the socket accepts no more. On a TLS connection, only the task that serves the connection
-    /// may call this.
+    /// Writes output until the socket is full. On a TLS connection, only the connection's task may call this.
     pub(crate) fn flush(&self, limits: &Limits) -> Flushed {
         let socket = self.socket.read();
         let Some(socket) = socket.as_ref().map(Socket) else {
@@ -362,8 +360,8 @@ impl Outbox {
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    // Free the memory of bytes that are already written, because the limits no longer count it. The
-                    // client may take a long time to read the rest.
+                    // Free the bytes already written, because they no longer count toward the memory limits. The client
+                    // may take a long time to read the rest.
                     *offset = chunk.shrink(*offset);
                     self.queue.lock().rope.shrink();
                     return Ok(Flushed::Blocked);

@@ -22,7 +22,7 @@ impl Random {
         self.next() % bound.max(1)
     }
 
-    /// Returns a random number that is at least 0 and less than 1.
+    /// Returns a random number in the range [0, 1).
     pub(crate) fn share(&mut self) -> f64 {
         const STEPS: u64 = 1 << 53;
         #[allow(clippy::cast_precision_loss, reason = "exact up to 2^53")]

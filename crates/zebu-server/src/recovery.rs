@@ -1,4 +1,4 @@
-//! Loads the tree when a server starts, and logs problems with its files.
+//! Loads the tree at startup, and logs any problems with the data files.
 
 use zebu_store::{Recovered, Store, StoreError};
 use zebu_tree::{Divergence, Settings, Tree};
@@ -8,7 +8,7 @@ use zebu_zab::RecentHistory;
 /// may contain changes that the log lacks.
 ///
 /// # Errors
-/// If the files cannot be trusted.
+/// If the data files cannot be trusted.
 pub(crate) fn restore(
     store: &Store,
     settings: Settings,

@@ -34,7 +34,7 @@ pub(crate) struct Replies {
     /// Addresses of clients disconnected for not reading their replies. Logging them is deferred until no client is
     /// waiting for this thread.
     hopeless: Vec<SocketAddr>,
-    /// Monotonic time at which the current batch of replies is produced.
+    /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
     /// The last applied transaction. Up to date only when a client has just asked for a session or a transaction has
     /// just been applied.
@@ -222,8 +222,7 @@ impl Replies {
         }
     }
 
-    /// Adds a new session to the statistics of this server and of its connection. Source: `FinalRequestProcessor`,
-    /// `createSession`.
+    /// Records a new session in the server and connection statistics. Source: `FinalRequestProcessor`, `createSession`.
     fn count_session(&self, conn: &ConnHandle) {
         let received = conn.awaits_session_since();
         let latency_ms = self.now.since(received);
@@ -249,7 +248,7 @@ impl Replies {
         queue.stats.answered(&answered, &latency, latency_ms, self.now);
     }
 
-    /// Adds a request to the statistics of this server and of its connection.
+    /// Records a request in the server and connection statistics.
     fn count_answer(&mut self, conn: &ConnHandle, answered: Answered) {
         let latency_ms = self.now.since(answered.received);
         self.answers += 1;
@@ -274,7 +273,7 @@ impl Replies {
             _ => {
                 self.finish_run();
                 if let Some(session) = conn.session_handle() {
-                    // The client was waiting for this server, so it counts as alive, however long the wait was.
+                    // The client was waiting on this server, so treat it as alive no matter how long the wait was.
                     session.touch(self.now);
                 }
                 self.run = Some(AnsweredRun {
@@ -356,8 +355,8 @@ impl Replies {
             tracing::warn!(%peer, "closed: the client does not take what is sent to it");
         }
         for at in 0..WRITTEN_AT_ONCE_MAX {
-            // Alternate between the two ends of the list, so that new replies do not wait for a long backlog, and the
-            // backlog does not wait forever.
+            // Alternate between the two ends of the list, so that new replies are not stuck behind a long backlog and
+            // the backlog is not starved.
             let next = match at % 2 {
                 0 => self.noted.pop_back(),
                 _ => self.noted.pop_front(),

@@ -1,4 +1,4 @@
-//! Responds to `kill -3` with a report for the operator of a server that seems to be stuck.
+//! Responds to `kill -3` with a diagnostic report, for use when a server appears to be stuck.
 //!
 //! The report goes to the log. This module logs nothing else, so a log filter can safely enable it by name. The
 //! reporting thread may be the only one still running, so it depends on no other thread or disk, and waits only briefly
@@ -19,7 +19,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 /// Unit of the CPU times in `/proc`, in milliseconds. `USER_HZ` is 100 on all Linux platforms that Rust supports.
 const TICK_MS: u64 = 10;
 
-/// A thread of this process, from `/proc`.
+/// One of this process's threads, as described by `/proc`.
 #[derive(Debug, PartialEq, Eq)]
 struct Task {
     tid: u32,
@@ -34,7 +34,7 @@ struct Task {
 /// Logs what each thread of this process is doing or waiting for, at level `info`, with the target
 /// `zebu_server::report`.
 ///
-/// The report includes the threads of all servers in this process, even of a server that is still starting.
+/// The report covers the threads of every server in this process, including any still starting up.
 /// [`Server::log_report`](crate::Server::log_report) calls this function.
 pub fn log_threads() {
     let _reporting = activity::during(Activity::Report);
@@ -274,7 +274,7 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
-        // Threads that have waited for a lock may still hold it for a moment.
+        // Threads that were blocked on a lock may still hold it briefly.
         let mut reports = std::iter::repeat_with(|| report(&server)).take(1000);
         let is_free = |text: String| text.contains("last_zxid=0x0") && text.contains("tree=\"free\"");
         assert!(reports.any(is_free), "{}", report(&server));

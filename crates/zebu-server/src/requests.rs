@@ -1,5 +1,5 @@
-//! Handles the requests of a client that has a session. Answers reads from the applied state, and submits all other
-//! requests to the node thread.
+//! Handles requests from a client with a session. Answers reads from the applied state, and submits all other requests
+//! to the node thread.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,7 @@ const BYTES_PER_LOCK: usize = 256 << 10;
 /// connection's own thread.
 const NODE_WATCHES_BYTES_MAX: usize = 32 << 10;
 
-/// The next step of a connection's task.
+/// What a connection's task does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
     /// Read from the socket.
@@ -58,16 +58,16 @@ pub(crate) type Handled = (usize, Flow);
 /// Per-connection request state, kept between socket reads.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Whether the connection is waiting for other connections to free up shared capacity, having no request of its own
-    /// in flight.
+    /// Whether the connection has no requests of its own in flight and is waiting for other connections to free up
+    /// shared capacity.
     waits_for_others: bool,
-    /// Length of the next reply, if the reply has to wait for free memory.
+    /// Length of the next reply, if it is waiting for memory to become available.
     waits_for_room: Option<usize>,
     /// Position of the next watch to register. A request with many watches is handled in several steps.
     next_watch: LostWatchesPosition,
     /// Total length of the child lists and ACLs that the node thread copies for the connection's pending requests.
     node_lists_bytes: u32,
-    /// Time at which the received requests began to wait, because too many requests were in flight.
+    /// When the received requests were first held back because too many requests were in flight.
     throttled_since: Option<Millis>,
     /// The client's SASL exchange, once it has begun.
     exchange: Option<Box<ServerExchange>>,
@@ -91,7 +91,7 @@ struct Turn<'a> {
     is_throttled: bool,
 }
 
-/// The locks on the applied state and on the connection's output queue. While both are held, all replies show the same
+/// Locks on the applied state and the connection's output queue. While both are held, all replies reflect the same
 /// state and stay in order.
 struct Held<'a> {
     replica: RwLockReadGuard<'a, Replica>,
@@ -110,7 +110,7 @@ impl Requests {
         self.waits_for_room.is_some()
     }
 
-    /// Handles the complete requests in `bytes`, as far as the limits permit.
+    /// Handles as many of the complete requests in `bytes` as the limits allow.
     pub(crate) fn handle(
         &mut self,
         shared: &Shared,
@@ -374,7 +374,7 @@ impl Turn<'_> {
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
             if !self.conn.outbox.keep_reply(queue, limits, &mark, copied) {
-                // Repeat the read once there is enough memory for the reply. Reads have no side effects, so this is
+                // Retry the read once there is enough memory for the reply. Reads have no side effects, so this is
                 // safe.
                 self.state.waits_for_room = Some(copied);
                 break;
@@ -551,8 +551,8 @@ fn proves_identity(op: i32) -> bool {
     [OpCode::Auth, OpCode::Sasl].map(OpCode::code).contains(&op)
 }
 
-/// Returns whether a read can take time proportional to the size of the tree, and not only to the size of the request
-/// or reply. (A multiRead may detect that its reply is too large only after most of it has been produced.)
+/// Returns whether a read's cost can grow with the size of the tree, not just with the size of the request or reply. (A
+/// multiRead may not detect that its reply is too large until most of it has been built.)
 fn is_costly(op: i32) -> bool {
     [OpCode::GetAllChildrenNumber, OpCode::GetEphemerals, OpCode::MultiRead]
         .map(OpCode::code)

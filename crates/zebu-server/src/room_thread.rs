@@ -1,4 +1,4 @@
-//! The thread that measures the free space on the disks of a server.
+//! The thread that measures free space on the server's disks.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -7,14 +7,14 @@ use std::thread::JoinHandle;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// The thread that measures the free space. Dropping the value stops the thread.
+/// Handle to the thread that measures free disk space. Dropping it stops the thread.
 pub(crate) struct RoomThread {
     stop: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl RoomThread {
-    /// Measures the free space once, and then starts the thread. Returns `None` if there is no reserve.
+    /// Measures free space once, then starts the thread. Returns `None` if there is no disk space reserve.
     ///
     /// # Errors
     /// If the thread cannot be started.

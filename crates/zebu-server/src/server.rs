@@ -37,12 +37,12 @@ use crate::{recovery, report, sasl, worker};
 /// Time limit for remaining threads to release the data directory after the server has stopped.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A running server. Dropping the value stops the server.
+/// A running server. Dropping it stops the server.
 pub struct Server {
     pub(crate) shared: Arc<Shared>,
     pub(crate) console: Arc<Console>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    /// The thread that serves the admin port and the metrics ports, if any of them is open.
+    /// The thread that serves the admin and metrics ports, if any are open.
     http: Mutex<Option<HttpThread>>,
     admin_address: Option<SocketAddr>,
     /// The threads that write the audit log. They stop after all other threads.
@@ -55,7 +55,8 @@ impl Server {
     /// Recovers the data directory and opens the client ports. Returns once clients can connect.
     ///
     /// # Errors
-    /// If the directory is damaged or in use, or a port is already in use. All threads started so far are stopped.
+    /// If the data directory is damaged or in use, or a port is already in use. Any threads already started are
+    /// stopped.
     pub fn start(config: Config) -> Result<Self, StartError> {
         let audit = config.audit.clone();
         let started = Self::start_on(Arc::new(RealDisk), config);
@@ -96,7 +97,7 @@ impl Server {
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
         let load = || recovery::restore(&store, settings, recent_count);
-        // Loading a new directory takes less time than starting the thread that turns clients away.
+        // Loading a new data directory is quicker than starting the thread that turns clients away.
         let (tree, recovered, recent) = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,
@@ -151,7 +152,7 @@ impl Server {
         // differences.
         let (divergences, _) = node.divergences();
         shared.leader_stats.divergences.store(divergences, Ordering::Relaxed);
-        // Do not write a snapshot of incomplete data: at the next start, the data would look complete.
+        // Do not snapshot incomplete data, or it would look complete at the next startup.
         let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
         let (node, room, starting) = if is_distributed {
             dirs.sync()?;
@@ -178,7 +179,8 @@ impl Server {
             room: Mutex::new(room),
             metrics_address: None,
         };
-        // Declared after `server`, so that it is dropped first: the node thread does not end while it waits for this value.
+        // Declared after `server` so that it is dropped first: the node thread cannot exit while it is still waiting on
+        // `starting`.
         let starting = starting;
         if let Some(audit) = &server.shared.audit {
             audit.server(ServerEvent::Started);
@@ -218,7 +220,7 @@ impl Server {
         plain.or(secure).unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
     }
 
-    /// Address of the port that accepts only TLS, if it is open.
+    /// Address of the TLS-only client port, if it is open.
     #[must_use]
     pub fn secure_client_address(&self) -> Option<SocketAddr> {
         self.addresses()[1]
@@ -230,8 +232,7 @@ impl Server {
         self.admin_address
     }
 
-    /// Address of the metrics port for Prometheus, if it is open. If there are two such ports, returns the address of
-    /// the port without TLS.
+    /// Address of the Prometheus metrics port, if it is open. If two are open, returns the one without TLS.
     #[must_use]
     pub const fn metrics_address(&self) -> Option<SocketAddr> {
         self.metrics_address
@@ -250,7 +251,7 @@ impl Server {
 
     /// Logs what this server and its threads are doing, at level `info`, with the target `zebu_server::report`.
     ///
-    /// This function waits neither for threads nor for the disk, so it works even when the server is stuck.
+    /// This function never waits for other threads or the disk, so it works even when the server is stuck.
     pub fn log_report(&self) {
         report::log_server(&self.shared);
         report::log_threads();
@@ -300,11 +301,11 @@ impl Drop for Server {
     }
 }
 
-/// Reads all files with keys and passwords that [`Server::start`] would read, such as key stores and the JAAS file.
-/// Changes nothing, opens no port, and connects to no other machine.
+/// Reads all key and password files that [`Server::start`] would read, such as key stores and the JAAS file. Does not
+/// modify anything, open any ports, or connect to other machines.
 ///
 /// # Errors
-/// The error that [`Server::start`] would return if one of these files cannot be used.
+/// The error that [`Server::start`] would return for an unusable key or password file.
 pub fn check_files(config: &Config) -> Result<(), StartError> {
     client_port::tls(config)?;
     sasl::login_of_clients(config)?;
@@ -341,8 +342,7 @@ fn store_options(config: &Config) -> StoreOptions {
         record_bytes_max: defaults.record_bytes_max.max(4 * frame_bytes_max),
         trust_empty: storage.snapshot_trust_empty,
         auto_create_dir: storage.datadir_autocreate,
-        // A standalone server may create an empty database, because there is no other server from which it could copy
-        // the data.
+        // A standalone server may create an empty database, because it has no other server to copy the data from.
         auto_create_db: config.storage.db_autocreate || !config.is_distributed(),
         ..defaults
     }
@@ -443,7 +443,7 @@ mod tests {
         }
     }
 
-    /// Some of these operations run on the node thread. Their errors must reach the caller too.
+    /// Some startup disk operations run on the node thread. Their errors must reach the caller too.
     #[test]
     fn start_fails_if_any_of_its_disk_operations_fails() {
         let dir = tempfile::tempdir().unwrap();

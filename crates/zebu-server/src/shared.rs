@@ -36,11 +36,11 @@ use crate::snapshot_requests::SnapshotRequests;
 use crate::stats::ServerStats;
 use crate::word_turns::WordTurns;
 
-/// Default trace mask of Java ZooKeeper. It has no effect here; the four-letter words `gtmk` and `stmk` show and change
-/// it.
+/// Java ZooKeeper's default trace mask. It has no effect in zebu; the four-letter words `gtmk` and `stmk` just get and
+/// set it.
 const TRACE_MASK: i64 = 306;
 
-/// Role of a server, as shown to clients and operators.
+/// A server's role, as shown to clients and operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum ServerRole {
@@ -92,7 +92,7 @@ pub(crate) struct Shared {
     pub(crate) auth: AuthConfig,
     /// SASL credentials of the users who can authenticate.
     pub(crate) sasl: Option<ServerLogin>,
-    /// TLS keys and certificates of all ports. Used only for metrics.
+    /// TLS keys and certificates for all ports. Used only for metrics.
     pub(crate) certificates: Mutex<Vec<Arc<TlsContext>>>,
     pub(crate) clock: Clock,
     pub(crate) heartbeat: Heartbeat,
@@ -105,7 +105,7 @@ pub(crate) struct Shared {
     pub(crate) connection_throttle: ConnectionThrottle,
     pub(crate) stats: ServerStats,
     pub(crate) disk_room: DiskRoom,
-    /// Event queue of the audit log; `None` if the audit log is turned off.
+    /// The audit log's event queue; `None` if audit logging is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     /// Recently logged client errors. Repeats are suppressed for a while.
     pub(crate) client_faults: KnownFaults,
@@ -125,7 +125,7 @@ pub(crate) struct Shared {
     pub(crate) trace_mask: AtomicI64,
     pub(crate) words: WordTurns,
     pub(crate) snapshot_requests: SnapshotRequests,
-    /// Addresses of the plain and the secure client port; set once the sockets are bound.
+    /// Addresses of the plain and secure client ports; set once the sockets are bound.
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// The committed configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
@@ -277,14 +277,14 @@ impl Shared {
         }
     }
 
-    /// Returns the current role of this server.
+    /// Returns this server's current role.
     pub(crate) fn role(&self) -> ServerRole {
         let role = self.role.load(Ordering::Acquire);
         let known = ServerRole::ALL.into_iter().find(|known| *known as u8 == role);
         known.unwrap_or(ServerRole::Looking)
     }
 
-    /// Returns whether this server serves clients. A leader does not if `leaderServes` is off.
+    /// Returns whether this server serves clients. A leader with `leaderServes` off does not.
     pub(crate) fn serves_clients(&self) -> bool {
         match self.role() {
             ServerRole::Leader => self.config.ensemble.leader_serves,

@@ -1,4 +1,4 @@
-//! Nodes and their children, as far as the caller may read them.
+//! Serves nodes and their children, limited to what the caller may read.
 
 use std::sync::Arc;
 
@@ -16,13 +16,13 @@ use super::caller::Caller;
 use super::{Answer, Console, Refusal, aside};
 use crate::shared::Shared;
 
-/// Maximum number of children in one answer.
+/// Maximum number of children per response.
 const CHILDREN_MAX: usize = 500;
 /// Maximum number of node data bytes in one response. This is also the default.
 const DATA_BYTES_MAX: usize = 1 << 20;
 const DATA_BYTES: usize = 64 << 10;
 
-/// Locks the tree for reading. Returns an error if this server does not serve clients, or would refuse this caller.
+/// Read-locks the tree. Returns an error if this server is not serving clients or would refuse this caller.
 pub(super) fn serving<'a>(shared: &'a Shared, caller: &Caller) -> Result<RwLockReadGuard<'a, Replica>, Refusal> {
     caller.check_admitted()?;
     let replica = shared.replica.read();
@@ -41,8 +41,8 @@ pub(super) fn is_listed(tree: &Tree, path: &str, caller: &Caller) -> bool {
         .all(|above| caller.may_read(&above))
 }
 
-/// Answers a request for `node` with the node's data, ACL and stat. Parameters: `path`, and `bytes`, the maximum length
-/// of the data.
+/// Handles the `node` request: returns a node's data, ACL and stat. Parameters: `path`, and `bytes` (the maximum data
+/// length).
 pub(super) fn node(shared: &Shared, caller: &Caller, request: &Request) -> Answer {
     let path = path_of(request)?;
     let bytes_max = number(request, "bytes", DATA_BYTES)?.min(DATA_BYTES_MAX);
@@ -90,7 +90,7 @@ fn describe(tree: &Tree, node: &NodeView<'_>, caller: &Caller) -> Value {
     })
 }
 
-/// Returns the kind of an ephemeral, container or TTL node, along with its owning session or time to live, if any.
+/// Returns the kind of an ephemeral, container or TTL node, along with its owning session or TTL, if any.
 fn kind(tree: &Tree, node: &NodeView<'_>) -> (Option<&'static str>, Option<String>, Option<i64>) {
     match tree.settings().owner_rules.owner(node.stored_stat().ephemeral_owner) {
         Owner::None => (None, None, None),
@@ -180,7 +180,7 @@ fn child(tree: &Tree, parent: &str, name: &str, caller: &Caller) -> Option<Value
 struct Names(Vec<zebu_proto::Value>);
 
 impl Names {
-    /// Reads the names of all children. Long lists are read in several steps, so that writers do not wait.
+    /// Reads all child names. Long lists are read in several steps to avoid blocking writers.
     fn read(shared: &Shared, caller: &Caller, path: &str) -> Result<Self, Refusal> {
         loop {
             let replica = serving(shared, caller)?;
@@ -227,7 +227,7 @@ impl Write for Names {
     }
 }
 
-/// Returns the parameter `path`, if it is a valid path.
+/// Returns the `path` parameter if it is a valid path.
 pub(super) fn path_of(request: &Request) -> Result<&str, Refusal> {
     let path = request.parameter("path").unwrap_or_default();
     match path::is_valid(path) {
@@ -236,7 +236,7 @@ pub(super) fn path_of(request: &Request) -> Result<&str, Refusal> {
     }
 }
 
-/// Returns a parameter that is a number.
+/// Returns a numeric parameter.
 pub(super) fn number(request: &Request, name: &str, default: usize) -> Result<usize, Refusal> {
     let parsed = request.parameter(name).map_or(Ok(default), str::parse);
     parsed.map_err(|_| Refusal::bad_parameter("A parameter is not a number."))

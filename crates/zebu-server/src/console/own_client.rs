@@ -1,4 +1,4 @@
-//! A client inside the server, through which the console changes nodes.
+//! An in-process client that the console uses to modify nodes.
 //!
 //! The server treats this client like any other client connecting from the console user's address. The usual ordering,
 //! limits, access control and logging therefore apply to its changes. It works even if the client port does not accept
@@ -19,11 +19,11 @@ use crate::accepted::{Accepted, InTurn};
 use crate::admission::{Admission, Descriptors, User};
 use crate::shared::Shared;
 
-/// Requested timeout of the session. The session is closed after the change.
+/// Session timeout to request. The session is closed once the change has been made.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Maximum length of a reply. Replies to changes contain a path and a stat.
+/// Maximum reply length. A reply to a write contains a path and a stat.
 const REPLY_BYTES_MAX: usize = 1 << 20;
-/// Request number of authentication packets.
+/// Xid (request number) used for authentication packets.
 const AUTH_XID: Xid = Xid(-4);
 
 /// Connects the console to the threads that serve clients.
@@ -66,7 +66,7 @@ async fn pair() -> io::Result<(TcpStream, TcpStream)> {
     }
 }
 
-/// A session of this server.
+/// A client session on this server.
 pub(super) struct OwnClient {
     socket: TcpStream,
     xid: Xid,
@@ -87,7 +87,7 @@ impl OwnClient {
             read_only: Some(false),
         };
         client.send(|out| request.encode(out)).await.map_err(lost)?;
-        // The server closes the connection if it does not serve clients, or serves only read-only clients.
+        // The server closes the connection if it is not serving clients, or is serving only read-only clients.
         let response = client.receive().await.map_err(|_| Refusal::not_serving())?;
         match ConnectResponse::decode(&response) {
             Ok(response) if response.session != SessionId::NONE => Ok(client),
@@ -95,7 +95,7 @@ impl OwnClient {
         }
     }
 
-    /// Sends a request, and returns the body of the reply.
+    /// Sends a request and returns the reply body.
     pub(super) async fn call(&mut self, op: OpCode, encode: impl FnOnce(&mut Vec<u8>)) -> Result<Vec<u8>, Refusal> {
         self.xid = match op {
             OpCode::Auth => AUTH_XID,

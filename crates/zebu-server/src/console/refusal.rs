@@ -1,4 +1,4 @@
-//! Reasons why a request to the console can fail.
+//! Reasons a console request can fail.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! The state of this server and of its ensemble.
+//! Server and ensemble status.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -52,7 +52,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
     })
 }
 
-/// Returns the leader, if this server knows it. An observer may know only the follower to which it is connected.
+/// Returns the leader, if this server knows it. An observer may know only the follower it is connected to.
 fn leader(shared: &Shared, console: &Console) -> Option<Sid> {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id,

@@ -33,21 +33,21 @@ use crate::links::transport::Transport;
 
 /// Magic number at the start of each SASL packet. No other message between servers starts with these bytes.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
-/// Size of the fields before the token: the magic number, the status, and the length of the token.
+/// Size of the header that precedes the token: magic number, status and token length.
 const HEAD_BYTES: usize = 16;
 /// Maximum length of a SASL token. In large organizations, a Kerberos ticket can be tens of kilobytes long.
 const TOKEN_BYTES_MAX: usize = 128 << 10;
-/// Maximum number of SASL tokens that the other end may send. Kerberos requires three.
+/// Maximum number of SASL tokens that the peer may send. Kerberos requires three.
 const ROUNDS_MAX: u32 = 5;
-/// How long to wait for the other end to start SASL before treating it as a server without SASL.
+/// How long to wait for the peer to start SASL before assuming that it does not use SASL.
 const DETECTION_MAX: Duration = Duration::from_secs(5);
-/// Time limit for the whole authentication, except on connections to a leader. It is long enough to request a Kerberos
-/// ticket from a second KDC if the first does not respond.
+/// Timeout for the whole authentication exchange, except on connections to a leader. It leaves time to request a
+/// Kerberos ticket from a second KDC if the first does not respond.
 const EXCHANGE_MAX: Duration = Duration::from_secs(15);
 
 /// Authenticates this server to other servers, and other servers to this server.
 pub(super) struct Authentication {
-    /// Credentials of this server; `None` if it does not authenticate on outgoing connections.
+    /// This server's credentials; `None` if it does not authenticate on outgoing connections.
     own: Option<ClientLogin>,
     /// Kerberos principal of the other servers.
     service_principal: String,
@@ -57,7 +57,7 @@ pub(super) struct Authentication {
     is_required: bool,
 }
 
-/// Reason why a server cannot start with its SASL settings.
+/// Why a server cannot start with its SASL settings.
 #[derive(Debug, Error)]
 pub(crate) enum AuthenticationError {
     #[error(
@@ -124,7 +124,7 @@ impl Authentication {
     /// Checks the JAAS file, without logging in to a KDC.
     ///
     /// # Errors
-    /// If SASL between servers is enabled, and the file lacks a section or contradicts the settings.
+    /// If server-to-server SASL is enabled and the JAAS file is missing a section or conflicts with the settings.
     pub(super) fn check_file(config: &Config) -> Result<(), AuthenticationError> {
         if config.ensemble.sasl.enabled {
             sections(&read(config)?, config)?;
@@ -135,7 +135,7 @@ impl Authentication {
     /// Reads users, passwords and keys from the JAAS file. Returns `None` if SASL between servers is disabled.
     ///
     /// # Errors
-    /// If the settings or the file do not allow this server to authenticate itself and other servers.
+    /// If the settings or the JAAS file do not allow this server to authenticate itself and other servers.
     pub(super) fn new(config: &Config) -> Result<Option<Self>, AuthenticationError> {
         let sasl = &config.ensemble.sasl;
         if !sasl.enabled {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::runtime::{Handle, Runtime};
 
-/// A Tokio runtime that stops in the background when it is dropped. A plain [`Runtime`] waits for its threads, and panics
-/// if it is dropped by asynchronous code, for example by a program that starts a server in a task.
+/// A Tokio runtime that shuts down in the background when dropped. A plain [`Runtime`] waits for its threads, and
+/// panics if dropped from async code, for example when a program starts a server inside a task.
 #[derive(Debug)]
 pub(super) struct BackgroundRuntime {
     handle: Handle,
@@ -15,7 +15,7 @@ pub(super) struct BackgroundRuntime {
 }
 
 impl BackgroundRuntime {
-    /// Stops the runtime, and waits for its tasks to end, but not longer than `limit`.
+    /// Shuts down the runtime and waits up to `limit` for its tasks to finish.
     pub(super) fn shutdown_timeout(mut self, limit: Duration) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(limit);

@@ -1,4 +1,4 @@
-//! Recognizes connections to the election port and the quorum port that do not come from ZooKeeper servers.
+//! Detects connections to the election and quorum ports that do not come from ZooKeeper servers.
 //!
 //! Load balancers and monitoring systems probe these ports every few seconds, so probes are not logged. Errors caused
 //! by servers or misconfigured clients are logged, at most once per hour each.
@@ -10,7 +10,7 @@ pub(super) use crate::known_faults::KnownFaults;
 
 /// Maximum length of the command that a port probe sends, such as `ruok`.
 const WORD_BYTES_MAX: usize = 4;
-/// A message that starts with this many text characters belongs to a text protocol, such as HTTP.
+/// A message that starts with this many text characters is assumed to use a text protocol such as HTTP.
 const TEXT_BYTES: usize = 8;
 
 /// The kind of program that opened a connection, judging by the first bytes it sent.

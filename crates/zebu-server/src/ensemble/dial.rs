@@ -15,16 +15,16 @@ use crate::clock;
 use crate::links::names::Place;
 use crate::links::transport::Transport;
 
-/// Time to wait for a response from one address before the next address is tried in parallel.
+/// How long to wait for one address to respond before trying the next one in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Initial pause after an address has refused the connection. The pause doubles with each attempt. A new
-/// leader usually opens its port less than a millisecond after the first attempt.
+/// Initial retry delay after a connection is refused. The delay doubles with each attempt. A new leader usually opens
+/// its port less than a millisecond after the first attempt.
 const AGAIN_AFTER: Duration = Duration::from_micros(200);
 const AGAIN_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long sent data may remain unacknowledged before the kernel closes the connection.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 
-/// Options for sockets between servers.
+/// Socket options for server-to-server connections.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SocketOptions {
     pub(super) keep_alive: bool,
@@ -42,10 +42,10 @@ impl SocketOptions {
     }
 }
 
-/// Time limits for connecting.
+/// Timeouts for establishing a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// Time limit for an address to accept or refuse the connection.
+    /// How long to wait for an address to accept or refuse the connection.
     pub(super) answer: Duration,
     /// How long to keep retrying an address that refuses the connection.
     pub(super) again: Duration,
@@ -62,8 +62,7 @@ pub(super) struct Dialled {
 /// The addresses are tried in the given order. `prepare` is called on each socket before it is connected.
 ///
 /// # Errors
-/// If no address answers. The error contains the reason for each address. If there is no address, the call fails
-/// immediately.
+/// If no address responds. The error gives the cause for each address. With no addresses, the call fails immediately.
 pub(super) async fn connect(
     places: Vec<Place>,
     prepare: impl Fn(&TcpSocket) -> io::Result<()> + Clone + Send + 'static,

@@ -40,7 +40,7 @@ use crate::{leftovers, recovery, snapshots};
 /// How long to wait at shutdown for the port tasks to end, counted from when the last data was sent to all learners.
 const SHUTDOWN: Duration = Duration::from_millis(200);
 
-/// An ensemble member, with the ports, connections and files that it uses. Runs on the node thread.
+/// An ensemble member together with its ports, connections and files. Runs on the node thread.
 pub(crate) struct EnsembleDriver {
     pub(super) member: Member<ServerOutside>,
     pub(super) outside: ServerOutside,
@@ -257,13 +257,13 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in step with this server");
 }
 
-/// The disk of an ensemble member, its connections to other servers, and its saved configurations.
+/// An ensemble member's disk, connections to other servers, and saved configurations.
 pub(crate) struct ServerOutside {
     pub(super) host: ServerHost,
     pub(super) sid: Sid,
     pub(super) election: ElectionPort,
-    /// Addresses of this server in the configuration of the ensemble. If the server is removed from the ensemble, it
-    /// keeps its last addresses.
+    /// This server's addresses in the ensemble configuration. A server that is removed from the ensemble keeps its last
+    /// addresses.
     pub(super) own_addresses: Vec<MemberAddress>,
     pub(super) listen_on_all_ips: bool,
     pub(super) protection: Arc<Protection>,
@@ -276,7 +276,7 @@ pub(crate) struct ServerOutside {
     pub(super) next_learner: Arc<AtomicU64>,
     pub(super) random: Random,
     pub(super) journal: Journal,
-    /// Runs the tasks of the ports.
+    /// Runtime for the ports' tasks.
     pub(super) runtime: BackgroundRuntime,
 }
 
@@ -319,8 +319,8 @@ impl ServerOutside {
         saved.map_err(|error| self.stopped(&error))
     }
 
-    /// Stops the server if it could not save the list of ensemble members. A server that restarts with an outdated list
-    /// could split the ensemble into two.
+    /// Stops the server if it could not save the ensemble's member list. Restarting with a stale list could split the
+    /// ensemble in two.
     fn config_kept(&self, kept: std::io::Result<()>) -> Result<(), Stopped> {
         kept.map_err(|error| {
             self.shared().fail(Fatal {
@@ -352,7 +352,7 @@ impl ServerOutside {
         }
     }
 
-    /// Reopens each port whose address differs in the new configuration of the ensemble.
+    /// Reopens every port whose address has changed in the new ensemble configuration.
     ///
     /// Source: `QuorumPeer.processReconfig`.
     pub(super) fn move_ports(&mut self, config: &QuorumConfig) {

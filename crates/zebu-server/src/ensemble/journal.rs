@@ -1,5 +1,4 @@
-//! Logs and counts the events of an ensemble member, such as elections. Nothing in this module affects what the server
-//! does.
+//! Logs and counts ensemble member events such as elections. Nothing in this module affects the server's behavior.
 
 use zebu_member::{Event, MemberRole};
 use zebu_proto::{Epoch, Millis, Sid};
@@ -9,17 +8,17 @@ use super::unserved::{self, Told, Unserved};
 use crate::report::ids;
 use crate::shared::{ServerRole, Shared};
 
-/// Keeps the state that is needed to decide which events to log.
+/// State used to decide which events to log.
 pub(super) struct Journal {
     sid: Sid,
-    /// Time at which the current election started; `None` if no election is in progress.
+    /// When the current election started; `None` if no election is in progress.
     looking_since: Option<Millis>,
     /// The current service outage; `None` while this server is serving clients.
     unserved: Option<Unserved>,
 }
 
 impl Journal {
-    /// Creates the journal of a server that started at the time `now`.
+    /// Creates the journal for a server that started at `now`.
     pub(super) fn new(sid: Sid, now: Millis) -> Self {
         Self {
             sid,
@@ -86,7 +85,7 @@ impl Journal {
 
     fn note_role(&mut self, shared: &Shared, role: MemberRole) {
         let now = shared.clock.mono();
-        // Treat several consecutive elections as one interruption of service.
+        // Treat consecutive elections as a single outage.
         let unserved = self.unserved.take().unwrap_or_else(|| Unserved::begin(now));
         let (stats, lasted_ms) = (&shared.stats.ensemble, unserved.lasts_ms(now));
         match role {
@@ -113,7 +112,7 @@ impl Journal {
         });
     }
 
-    /// Logs why this server does not serve clients, once the interruption has lasted unusually long.
+    /// Logs why this server is not serving clients, once the outage has lasted unusually long.
     pub(super) fn report_unserved(&mut self, shared: &Shared, peer: &Peer) {
         let told = self
             .unserved

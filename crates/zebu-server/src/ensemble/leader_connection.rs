@@ -1,5 +1,5 @@
-//! Connection of a learner to its leader, or of an observer to a follower. Each connection has a separate thread: the
-//! leader may send a complete tree, which is decoded and written to disk while it is being received.
+//! A learner's connection to its leader, or an observer's connection to a follower. Each connection gets its own
+//! thread, because the leader may send a whole tree, which is decoded and written to disk as it arrives.
 
 use std::cell::Cell;
 use std::io;
@@ -40,8 +40,8 @@ const PATIENCE: Patience = Patience {
     answer: Duration::from_millis(1500),
     again: Duration::from_millis(1500),
 };
-/// Time limit for the first lookup of the leader's host name. The limit is long, because a slow lookup does not mean
-/// that the leader has failed: if the first two nameservers do not respond, a lookup takes ten seconds.
+/// Timeout for the first lookup of the leader's host name. It is generous because a slow lookup does not mean that the
+/// leader has failed: a lookup takes ten seconds if the first two nameservers do not respond.
 const LOOK_UP: Duration = Duration::from_secs(12);
 /// Pause before retrying a failed lookup of the leader's host name.
 const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
@@ -72,8 +72,7 @@ const fn is_broadcast(message: &LeaderMessage<Bytes>) -> bool {
     )
 }
 
-/// A connection to a leader, or an attempt to connect to one. Dropping this value closes the connection or stops the
-/// attempt.
+/// An established or pending connection to a leader. Dropping it closes the connection or cancels the attempt.
 pub(crate) struct LeaderConnection {
     _open: watch::Sender<()>,
 }
@@ -91,7 +90,7 @@ impl LeaderConnection {
     /// with `connection`.
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// If the thread cannot be started.
     pub(crate) fn open(
         shared: &Arc<Shared>,
         protection: &Arc<Protection>,
@@ -220,8 +219,8 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // Leave all other messages to the node thread. During synchronization, it often waits for the disk
-                    // while this thread must continue to read.
+                    // Leave all other messages to the node thread. Handling them often blocks on the disk during
+                    // synchronization, and this thread must keep reading.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),

@@ -1,4 +1,4 @@
-//! The learners that are connected to this server, and the packets that are sent to them.
+//! The learners connected to this server, and the packets sent to them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,19 +17,20 @@ use crate::links::link::{Link, TreeSource};
 /// per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually disconnected it
 /// anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
-/// Maximum total size of proposals that have not been sent to all followers yet, in bytes. A stalled follower may be
-/// needed for the quorum, so its connection must stay open even if all requests in flight are unsent. The limit is
-/// therefore higher than the limit for requests in flight (256 MiB, see `limits.rs`).
+/// Maximum backlog of proposals not yet sent to all followers, in bytes. A stalled follower may be needed for a quorum,
+/// so its connection must stay open even if none of the in-flight requests has been sent to it. This limit is therefore
+/// higher than the in-flight request limit (256 MiB, see `limits.rs`).
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
-/// With more than [`OBSERVERS_SENT_AT_ONCE`] observers, the passive ones take turns, and this is the interval between
-/// two turns. They then cost at most 2,000 writes per second together, and never hold up the peers thread for long. An
-/// observer is passive if none of its clients writes, so no reply waits for a turn.
+/// Interval between turns when passive observers take turns receiving data, which they do if there are more than
+/// [`OBSERVERS_SENT_AT_ONCE`] observers. Together they then cost at most 2,000 writes per second, and never hold up the
+/// peers thread for long. An observer is passive if none of its clients is writing, so taking turns never delays a
+/// reply.
 const TURN_INTERVAL: Duration = Duration::from_micros(500);
-/// How long after its last forwarded request an observer counts as passive.
+/// An observer counts as passive once it has forwarded no requests for this long.
 const PASSIVE_AFTER: Duration = Duration::from_secs(1);
 
 /// The connections to all learners, and the packets that these connections share.
@@ -39,7 +40,7 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The last turn that was given to a passive observer.
+    /// Time of the latest turn assigned to a passive observer.
     last_turn: Option<Instant>,
 }
 
@@ -63,13 +64,13 @@ struct Learner {
     news: News,
     /// When the learner last forwarded a client request.
     forwarded_at: Option<Instant>,
-    /// When this passive observer is sent, or was last sent, its transactions.
+    /// When this passive observer is due to receive its transactions, or when it last received them.
     turn: Option<Instant>,
     /// The synchronization method in use; `None` unless the learner is being synchronized.
     sync: Option<SyncKind>,
 }
 
-/// The ways to synchronize a learner.
+/// How a learner is synchronized.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncKind {
     /// By sending the missing transactions.
@@ -82,7 +83,7 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// Only transactions for an observer. They are not urgent, because no quorum waits for an observer.
+    /// Only transactions for an observer. These are not urgent, because observers are never part of a quorum.
     Informs,
     Other,
 }
@@ -147,7 +148,7 @@ impl Learners {
         self.links.values().filter(|learner| learner.sync == Some(sync)).count()
     }
 
-    /// Records that a learner has forwarded a client request, so that it is sent the result without delay.
+    /// Records that a learner has forwarded a client request, so that it receives the result without delay.
     pub(super) fn note_request(&mut self, id: LearnerId) {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.forwarded_at = Some(Instant::now());
@@ -207,7 +208,7 @@ impl Learners {
         Some(learner.link.clone())
     }
 
-    /// Returns whether committed transactions for observers will be sent by the next flush.
+    /// Returns whether the next flush will send committed transactions to observers.
     pub(super) fn has_informs(&self) -> bool {
         self.links.values().any(|learner| learner.news == News::Informs)
     }
@@ -272,7 +273,8 @@ impl Learner {
         std::mem::replace(&mut self.news, News::Nothing)
     }
 
-    /// Sends the queued packets in this observer's next turn. If it has none, it gets the turn after `last_turn`.
+    /// Schedules the queued packets for this observer's next turn. If it has no upcoming turn, it is assigned the one
+    /// after `last_turn`.
     fn flush_in_turn(&mut self, last_turn: &mut Option<Instant>, now: Instant) {
         let turn = self.turn.filter(|turn| *turn > now).unwrap_or_else(|| {
             let next = last_turn.map_or(now, |last| now.max(last + TURN_INTERVAL));

@@ -13,7 +13,7 @@ use crate::shared::Shared;
 use crate::thread::{PanicGuard, guarded};
 
 /// Waits until all queued packets have been sent to the learner, then reads the next part of the log. Returns `None` if
-/// the log does not contain this part, or if it is less work to send the complete tree.
+/// that part is not in the log, or if sending the whole tree is cheaper.
 pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead) -> Option<LogPart> {
     let _guard = PanicGuard::new(shared);
     link.drained().await;

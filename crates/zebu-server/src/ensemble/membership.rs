@@ -20,10 +20,10 @@ const LOOK_UP: Duration = Duration::from_secs(12);
 /// Pause before retrying a failed host name lookup.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(1);
 
-/// State of the client port.
+/// Client port state.
 pub(super) struct ClientPort {
     listen: Listen,
-    /// Address on which this server accepts clients, according to the latest configuration of the ensemble.
+    /// This server's client address according to the latest ensemble configuration.
     address: Option<HostPort>,
 }
 
@@ -33,7 +33,7 @@ impl ClientPort {
     }
 }
 
-/// Starts a task that moves the client port, if the port's address in the configuration of the ensemble has changed.
+/// Starts a task to move the client port if its address in the ensemble configuration has changed.
 pub(super) fn follow_client_address(
     runtime: &Handle,
     shared: &Arc<Shared>,
@@ -89,7 +89,7 @@ fn listen_at(addresses: &[SocketAddr], port: u16) -> Listen {
     }
 }
 
-/// Returns the election addresses of all members in all known lists of servers.
+/// Returns the election addresses of every member in any known server list.
 pub(super) fn election_addresses(members: &Members) -> BTreeMap<Sid, Vec<HostPort>> {
     let mut known: BTreeMap<Sid, Vec<HostPort>> = BTreeMap::new();
     for (sid, member) in members.known().flat_map(|config| &config.members) {

@@ -1,7 +1,7 @@
 //! The oracle of a two-server ensemble (`oraclePath`): a file that permits this server to continue without the other
 //! one.
 //!
-//! A failure detector outside of ZooKeeper determines which server has failed, and writes the file.
+//! A failure detector outside ZooKeeper determines which server has failed and writes the oracle file.
 //! [`zebu_zab::Peer::oracle_said`] decides how to react.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.flexible.QuorumOracleMaj`.
@@ -19,8 +19,8 @@ use crate::events::NodeEvent;
 use crate::links::events::PeerEvent;
 use crate::shared::Shared;
 
-/// Reads the oracle's file twice per tick, and reports to the node when this server is granted or denied permission to
-/// lead alone. Runs until the runtime is shut down.
+/// Reads the oracle file twice per tick and notifies the node when this server is granted or denied permission to lead
+/// alone. Runs until the runtime shuts down.
 pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
     let (shared, path) = (shared.clone(), path.to_owned());
     let pause = Duration::from_millis((u64::from(shared.config.tick_time_ms) / 2).max(1));
@@ -39,7 +39,7 @@ pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
             let mut reading = tokio::task::spawn_blocking(move || permits(&file));
             match timeout(pause, &mut reading).await {
                 Ok(answer) => report(answer.unwrap_or(false)),
-                // Reading the file takes too long, so report that this server may not lead alone.
+                // The read timed out, so report that this server may not lead alone.
                 Err(_) => {
                     report(false);
                     let _late = reading.await;
@@ -50,7 +50,7 @@ pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
     });
 }
 
-/// Returns whether the file permits this server to lead alone, which means that the file begins with `1`. Returns
+/// Returns whether the oracle file permits this server to lead alone, that is, whether it starts with `1`. Returns
 /// `false` if the file is missing or unreadable.
 fn permits(path: &Path) -> bool {
     let mut first = [0];

@@ -31,7 +31,7 @@ use crate::config::Config;
 use crate::links::transport::{ReadAhead, Transport, finish};
 use crate::start_error::StartError;
 
-/// Time limit for a TLS handshake, the same as on client ports. A longer limit applies to connections to a leader: see
+/// TLS handshake timeout, the same as on client ports. Connections to a leader get longer: see
 /// [`Protection::leader_answer_max`].
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
@@ -54,7 +54,7 @@ struct Tls {
     /// Whether this server uses TLS on outgoing connections.
     dials: bool,
     accepts_plain_text: bool,
-    /// Time limit for the first bytes on an accepted connection. These bytes show whether the other end uses TLS.
+    /// Timeout for receiving the first bytes on an accepted connection, which show whether the peer uses TLS.
     detection_max: Duration,
 }
 
@@ -120,11 +120,10 @@ impl Unprotected {
     }
 }
 
-/// Reads the files that contain keys, certificates and passwords for connections between servers, but does not log in
-/// anywhere.
+/// Reads the key, certificate and password files for server-to-server connections, without logging in anywhere.
 ///
 /// # Errors
-/// If one of these files cannot be used.
+/// If a key, certificate or password file is unusable.
 pub(crate) fn check_files(config: &Config) -> Result<(), StartError> {
     tls_context(config)?;
     Authentication::check_file(config).map_err(|error| unusable_sasl(&error))
@@ -152,10 +151,10 @@ fn unusable_sasl(error: &AuthenticationError) -> StartError {
 }
 
 impl Protection {
-    /// Reads the files that contain keys, certificates and passwords.
+    /// Reads the key, certificate and password files.
     ///
     /// # Errors
-    /// If one of these files cannot be used.
+    /// If a key, certificate or password file is unusable.
     pub(super) fn new(config: &Config) -> Result<Self, StartError> {
         let tls = match tls_context(config)?.inspect(TlsContext::fetch_lists).map(Arc::new) {
             Some(context) => Some(Arc::new(Tls {
@@ -177,7 +176,7 @@ impl Protection {
         })
     }
 
-    /// Returns the same settings with the time limits for connections to election ports.
+    /// Returns a copy of these settings with the timeouts for election port connections.
     pub(super) fn for_elections(&self) -> Self {
         Self {
             leader_answer_max: None,
@@ -185,7 +184,7 @@ impl Protection {
         }
     }
 
-    /// Returns the keys and certificates of this server, if connections between servers use TLS.
+    /// Returns this server's keys and certificates if server-to-server connections use TLS.
     pub(super) fn certificates(&self) -> Option<Arc<TlsContext>> {
         self.tls.as_ref().map(|tls| tls.context.clone())
     }
@@ -302,7 +301,7 @@ impl Protection {
     /// Performs the TLS handshake on an outgoing connection to `place`. Does nothing if TLS is disabled.
     ///
     /// # Errors
-    /// If the TLS handshake fails. The error is [`io::ErrorKind::InvalidData`] if the next attempt would fail as well.
+    /// If the TLS handshake fails. The error is [`io::ErrorKind::InvalidData`] if a retry would fail too.
     pub(super) async fn connect(
         &self,
         socket: TcpStream,

@@ -254,7 +254,7 @@ async fn caller_with_the_wrong_password_is_refused_even_if_none_is_required() {
     }
 }
 
-/// Java ZooKeeper 3.9.5 sends these packets.
+/// The packets in this test are the ones that Java ZooKeeper 3.9.5 sends.
 #[tokio::test]
 async fn authentication_begins_and_ends_with_the_packets_of_java() {
     const BEGIN: [u8; 16] = [0x5f, 0x24, 0x35, 1, 0x35, 1, 0xed, 0xcc, 0, 0, 0, 0, 0, 0, 0, 0];

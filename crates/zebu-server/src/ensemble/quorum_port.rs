@@ -1,4 +1,4 @@
-//! The ports to which learners connect: the quorum port of a leader, and the port on which a follower serves observers.
+//! The ports that learners connect to: a leader's quorum port, and the port on which a follower serves observers.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -37,10 +37,10 @@ const CONNECTIONS_MAX: usize = 1024;
 const SILENT_MAX: usize = 256;
 /// Maximum payload length of the first packet, in which a learner identifies itself.
 const INTRODUCTION_BYTES_MAX: usize = 1 << 10;
-/// Pause between attempts to open a port that is still in use, and the maximum number of attempts.
+/// Delay between attempts to bind a port that is still in use, and the maximum number of attempts.
 const BIND_RETRY: Duration = Duration::from_millis(50);
 const BIND_ATTEMPTS: u32 = 60;
-/// Time limit for resolving the host name of this server when the port is opened.
+/// Timeout for resolving this server's host name when opening the port.
 const LOOK_UP: Duration = Duration::from_secs(12);
 const READ_BYTES: usize = 64 << 10;
 
@@ -72,7 +72,7 @@ struct Callers {
     silent: BTreeMap<LearnerId, Arc<Notify>>,
 }
 
-/// An accepted connection. It counts towards the maximum number of connections until this value is dropped.
+/// An accepted connection, which counts toward the connection limit until dropped.
 struct Caller {
     listener: Arc<Listener>,
     id: LearnerId,
@@ -93,7 +93,7 @@ impl Drop for Caller {
 struct Learner {
     caller: Caller,
     link: Arc<Link>,
-    /// Certificate of the learner, if the learner has presented one.
+    /// The learner's certificate, if it presented one.
     certificate: Option<PeerCertificate>,
 }
 
@@ -145,16 +145,15 @@ impl QuorumPort {
         self.open.send_replace(());
     }
 
-    /// Waits until all connections of the closed port have ended.
+    /// Waits for all connections to end after the port has been closed.
     pub(crate) async fn ended(&self) {
         self.open.closed().await;
     }
 }
 
 impl Listener {
-    /// Opens the port on every available address. Returns whether at least one address could be opened. Addresses in
-    /// use are tried again, because the previous port of this server, or a process that has just exited, may still
-    /// occupy them briefly.
+    /// Opens the port on every available address, and returns whether at least one was bound. Addresses in use are
+    /// retried, because this server's previous port or a process that has just exited may still hold them briefly.
     async fn open(self: Arc<Self>, places: &[HostPort], closed: &watch::Receiver<()>) -> bool {
         let mut open_at = Vec::new();
         let mut attempts = 0;
@@ -345,8 +344,8 @@ impl Learner {
         std::future::pending().await
     }
 
-    /// Logs why a connection was closed, unless this server has closed it. `received` contains the bytes that could not
-    /// be decoded; they show whether the connection came from a learner at all.
+    /// Logs why a connection was closed, unless this server closed it. `received` holds the bytes that could not be
+    /// decoded, which show whether the peer was a learner at all.
     fn log_end(&self, why: io::Result<()>, received: &[u8]) {
         if self.link.is_over() {
             return;
@@ -437,8 +436,8 @@ impl Learner {
     }
 }
 
-/// Returns whether the error means that the other end has closed the connection. `ConnectionReset` is included: the
-/// kernel of the other machine resets the connection if data arrives after the process has exited.
+/// Returns whether the error means that the peer closed the connection. This includes `ConnectionReset`, because the
+/// remote kernel resets the connection if data arrives after the process has exited.
 pub(super) fn is_closed(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe)
@@ -486,8 +485,8 @@ mod tests {
         }
     }
 
-    /// The node thread may leave it to the connection's task to send the last commits, for example if TLS is used. The
-    /// learner must receive these commits even if the port is closed right afterwards, and even if the learner is still
+    /// The node thread may leave the last commits for the connection's task to send, for example when TLS is in use.
+    /// The learner must receive them even if the port is closed right afterwards, and even if the learner is still
     /// sending packets.
     #[tokio::test]
     async fn a_learner_is_sent_everything_though_the_port_is_closed() {

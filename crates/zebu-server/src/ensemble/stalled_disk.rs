@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use zebu_store::{DirEntry, Disk, DiskFile, DiskLock, RealDisk};
 
-/// The real disk, but calls to `fdatasync` can be blocked with [`StalledDisk::stall`].
+/// Wraps the real disk so that `fdatasync` calls can be blocked with [`StalledDisk::stall`].
 #[derive(Debug, Default)]
 pub(super) struct StalledDisk(Arc<RwLock<()>>);
 

@@ -1,4 +1,4 @@
-//! Tests ensembles in which the node thread of one server pauses for a while, as on a suspended machine.
+//! Tests ensembles in which one server's node thread pauses for a while, as on a suspended machine.
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ struct Nap {
     end: Sender<()>,
 }
 
-/// Asks the node thread of a server to pause. The pause starts when the thread reaches this request in its queue.
+/// Asks a server's node thread to pause. The pause starts when the thread reaches this request in its queue.
 fn nap(server: &Server) -> Nap {
     let (end, has_ended) = channel::<()>();
     let (begun, has_begun) = channel();
@@ -41,8 +41,8 @@ fn nap(server: &Server) -> Nap {
     Nap { has_begun, end }
 }
 
-/// Pauses the node thread of a server, and returns once the pause has started. Dropping the returned value ends the
-/// pause.
+/// Pauses a server's node thread, and returns once the pause has started. Dropping the returned value resumes the
+/// thread.
 fn stall(server: &Server) -> Nap {
     let nap = nap(server);
     nap.has_begun.recv().unwrap();
@@ -121,7 +121,7 @@ fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
         .unwrap();
     let link = Link::new(&Transport::Plain(socket), address).unwrap();
     let shared = &follower.shared;
-    // The id of the follower's current connection is unknown here, so send packets for a whole range of ids.
+    // The test does not know the follower's current connection id, so send packets for a whole range of ids.
     let connections = (0..100).rev();
     let said: Vec<_> = connections.map(|connection| (connection, link.received(1))).collect();
     assert!(!said[0].1.is_outdated(Duration::ZERO), "the connection is there");

@@ -37,8 +37,8 @@ pub(crate) struct OwnData {
     is_trustworthy: bool,
 }
 
-/// Returns the data that this server needs for elections: its latest transactions, which were collected while the log
-/// was loaded, and the epochs stored on disk.
+/// Returns the data this server needs for elections: its latest transactions, collected while loading the log, and the
+/// epochs stored on disk.
 ///
 /// # Errors
 /// If the epoch files cannot be read.
@@ -55,11 +55,11 @@ pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHisto
     })
 }
 
-/// Creates the driver of an ensemble member, and opens the election port. The member does nothing until the node thread
-/// is started.
+/// Creates an ensemble member's driver and opens the election port. The member does nothing until the node thread
+/// starts.
 ///
 /// # Errors
-/// If the files for TLS or SASL cannot be used, the port cannot be opened, or a thread cannot be started.
+/// If the TLS or SASL files are unusable, the election port cannot be opened, or a thread cannot be started.
 pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result<EnsembleDriver, StartError> {
     let shared = host.shared.clone();
     let config = &shared.config;
@@ -216,8 +216,8 @@ mod tests {
     use super::*;
     use crate::Server;
 
-    /// If the start fails, the calling task drops the Tokio runtime that serves the ports. A plain Tokio runtime
-    /// panics if a task drops it.
+    /// If startup fails, the calling task drops the Tokio runtime that serves the ports. A plain Tokio runtime panics
+    /// when dropped inside a task.
     #[tokio::test]
     async fn a_task_can_start_a_member_whose_election_port_is_taken() {
         let dir = tempfile::tempdir().unwrap();

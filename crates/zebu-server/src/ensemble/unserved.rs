@@ -4,24 +4,24 @@ use zebu_proto::Millis;
 use zebu_proto::quorum::QuorumConfig;
 use zebu_zab::Members;
 
-/// An interruption of service is logged only if it lasts longer than this. Most elections are shorter.
+/// An outage is logged only if it lasts longer than this. Most elections finish sooner.
 const FIRST_MS: u64 = 5000;
 const AGAIN_MS: u64 = 60_000;
 
-/// An interruption of service: a period in which this server does not serve clients.
+/// An outage: a period during which this server is not serving clients.
 pub(super) struct Unserved {
     since: Millis,
     tell_at: Millis,
-    /// Whether the interruption began when this server started. If so, the first warning is logged later than usual,
-    /// because the other servers may not have been started yet.
+    /// Whether the outage began at server startup. If so, the first warning is logged later than usual, because the
+    /// other servers may not be up yet.
     is_start: bool,
 }
 
-/// Content of the log event.
+/// What to log about an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Told {
     pub(super) since_ms: u64,
-    /// Whether the period is longer than expected.
+    /// Whether the outage has lasted longer than expected.
     pub(super) is_fault: bool,
 }
 
@@ -34,7 +34,7 @@ impl Unserved {
         }
     }
 
-    /// Creates an interruption that begins with server startup, at `now`.
+    /// Creates an outage that begins with server startup, at `now`.
     pub(super) fn at_start(now: Millis) -> Self {
         Self {
             is_start: true,
@@ -42,12 +42,12 @@ impl Unserved {
         }
     }
 
-    /// Returns how long the interruption has lasted, in milliseconds.
+    /// Returns how long the outage has lasted, in milliseconds.
     pub(super) fn lasts_ms(&self, now: Millis) -> u64 {
         now.since(self.since)
     }
 
-    /// Returns the time of the next log event.
+    /// Returns when the next log event is due.
     pub(super) const fn tell_at(&self) -> Millis {
         self.tell_at
     }

@@ -1,4 +1,4 @@
-//! Packets that are sent to several learners. Each packet is encoded once, and the queues of the links share its bytes.
+//! Packets sent to several learners. Each packet is encoded once, and the links' queues share the encoded bytes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ pub(crate) struct Broadcast {
     /// Type, zxid and position of the last packet. If another learner receives the same packet, the encoded bytes are
     /// reused.
     last: Option<(PacketType, Zxid, Range<usize>)>,
-    /// Total size of all chunks that still exist.
+    /// Total size of all live chunks.
     held: Arc<AtomicUsize>,
 }
 
@@ -66,15 +66,14 @@ impl Default for Broadcast {
 }
 
 impl Broadcast {
-    /// Returns the number of bytes that at least one link still has to send. The result may be up to one chunk too
-    /// large.
+    /// Returns the number of bytes that at least one link has yet to send. This may overestimate by up to one chunk.
     pub(crate) fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// Adds a packet to `section`. If the packet does not directly follow this section, a new section is started, and
-    /// the previous section is returned. A packet that equals the last one is not encoded again. Call
-    /// [`Broadcast::seal`] before reading a section.
+    /// Adds a packet to `section`. If the packet does not directly follow that section, starts a new section and
+    /// returns the previous one. A packet identical to the last one is not re-encoded. Call [`Broadcast::seal`] before
+    /// reading a section.
     pub(crate) fn append(
         &mut self,
         message: &LeaderMessage<Bytes>,

@@ -15,12 +15,12 @@ pub(crate) enum ElectionEvent {
         from: Sid,
         notification: Received,
     },
-    /// The port has gone from disconnected to connected with the given server.
+    /// The port was not connected to the given server, and now is.
     Reachable(Sid),
-    /// The port has failed to connect to the given server, and has no other connection to it. The port tries again as
-    /// long as there is a frame to send.
+    /// The port failed to connect to the given server and has no other connection to it. It keeps retrying as long as
+    /// there is a frame to send.
     Unreachable(Sid),
-    /// A task of the port has panicked. This is a bug, and the server has to stop.
+    /// One of the port's tasks panicked. This is a bug, and the server must stop.
     Panicked,
 }
 
@@ -30,21 +30,21 @@ pub(crate) enum ElectionEvent {
 /// peer until one is dropped.
 #[derive(Debug)]
 pub(crate) struct Received {
-    /// State of the sender.
+    /// The sender's state.
     pub(crate) state: PeerState,
     /// The server that the sender votes for or follows.
     pub(crate) leader: Sid,
-    /// Last zxid of `leader`.
+    /// The last zxid of the server in the `leader` field.
     pub(crate) zxid: Zxid,
-    /// Election round of the sender.
+    /// The sender's election round.
     pub(crate) round: Round,
-    /// Epoch of `leader`.
+    /// The epoch of the server in the `leader` field.
     pub(crate) peer_epoch: PeerEpoch,
-    /// Version of the notification format.
+    /// Notification format version.
     pub(crate) version: i32,
-    /// Committed configuration of the ensemble, as known to the sender.
+    /// The committed ensemble configuration, as known to the sender.
     pub(crate) config: Option<Vec<u8>>,
-    /// A newer configuration that the sender knows. It may not be committed yet.
+    /// A newer configuration known to the sender, which may not be committed yet.
     pub(crate) change: Option<Vec<u8>>,
     _room: OwnedSemaphorePermit,
 }
@@ -79,5 +79,5 @@ impl Received {
     }
 }
 
-/// Callback for events of the port. It runs on the port's runtime and must not block.
+/// Callback for election port events. It runs on the port's runtime and must not block.
 pub(crate) type EventSink = Arc<dyn Fn(ElectionEvent) + Send + Sync>;

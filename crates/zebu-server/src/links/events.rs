@@ -1,4 +1,4 @@
-//! Events of the ensemble for the node thread.
+//! Ensemble events for the node thread.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) enum PeerEvent {
     Election(ElectionEvent),
     /// The oracle of a two-server ensemble has granted or denied this server permission to lead alone.
     OracleSaid { may_lead_alone: bool },
-    /// The port for learners could not be opened.
+    /// The learner port could not be opened.
     PortFailed { port: u64 },
     /// A learner has connected.
     LearnerConnected { port: u64, id: LearnerId, link: Arc<Link> },
@@ -29,9 +29,9 @@ pub(crate) enum PeerEvent {
         said: Vec<LearnerMessage<Bytes>>,
         unhandled: Unhandled,
     },
-    /// The connection of a learner has ended.
+    /// A learner's connection has closed.
     LearnerLost { id: LearnerId },
-    /// A part of the transaction log was read for a learner. `part` is `None` if the log no longer contains this part,
+    /// Part of the transaction log has been read for a learner. `part` is `None` if that part is no longer in the log,
     /// or if the whole tree must be sent instead.
     LogRead { id: LearnerId, part: Option<LogPart> },
     /// This server has connected to its leader or, as an observer, to a follower.
@@ -48,7 +48,7 @@ pub(crate) enum PeerEvent {
     LeaderLost { connection: u64 },
 }
 
-/// A tree received from a leader. It is in memory, and also in a temporary file.
+/// A tree received from a leader, held both in memory and in a temporary file.
 pub(crate) struct ReceivedTree {
     /// Zxid of the SNAP packet.
     pub(crate) zxid: Zxid,

@@ -1,4 +1,4 @@
-//! Statistics of an ensemble member, as reported by four-letter commands such as `mntr`.
+//! Ensemble member statistics, as reported by four-letter commands such as `mntr`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -17,7 +17,7 @@ pub(crate) struct LeaderStats {
     pub(crate) learners: AtomicU64,
     /// Number of synchronized followers.
     pub(crate) synced_followers: AtomicU64,
-    /// Number of synchronized followers that do not vote.
+    /// Number of synchronized non-voting followers.
     pub(crate) synced_non_voting_followers: AtomicU64,
     /// Number of synchronized observers. This field is also used by a follower that serves observers.
     pub(crate) synced_observers: AtomicU64,
@@ -25,11 +25,11 @@ pub(crate) struct LeaderStats {
     pub(crate) has_quorum: AtomicBool,
     /// The connections of all learners that have sent their server id.
     pub(crate) links: Mutex<Vec<(Sid, Weak<Link>)>>,
-    /// The synchronized observers of this server.
+    /// This server's synchronized observers.
     pub(crate) observers: Mutex<Vec<(Sid, Weak<Link>)>>,
     /// Number of unanswered sync requests.
     pub(crate) pending_syncs: AtomicU64,
-    /// Time at which this server became the leader, in milliseconds on the monotonic clock.
+    /// When this server became the leader, in milliseconds on the monotonic clock.
     pub(crate) since_ms: AtomicU64,
     proposals: Mutex<Sizes>,
     /// The server from which this learner receives transactions: the leader or, for an observer, possibly a follower.
@@ -106,7 +106,7 @@ impl LeaderStats {
         *self.proposals.lock()
     }
 
-    /// Updates the statistics about learners. `links` are their connections, and `own` is the id of this server.
+    /// Updates the learner statistics. `links` holds the learners' connections, and `own` is this server's id.
     pub(crate) fn publish(&self, peer: &Peer, links: &[&Arc<Link>], own: Sid, pending_syncs: usize) {
         if let Some(observers) = peer.as_observer_master() {
             self.publish_observers(links, &observers.synced().collect());

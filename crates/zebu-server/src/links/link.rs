@@ -25,8 +25,8 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per link, not counting packets that are shared with other links. A learner forwards
-/// the requests of its clients, so this limit must exceed the limit for requests in flight (256 MiB, see `limits.rs`).
+/// Maximum number of unsent bytes per link, excluding packets shared with other links. A learner forwards its clients'
+/// requests, so this must exceed the in-flight request limit (256 MiB, see `limits.rs`).
 const OWN_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -35,7 +35,7 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Time limit for draining the queue before a connection is closed. Without it, a frozen peer could keep the
 /// connection, and any tree being sent on it, in memory indefinitely.
 pub(crate) const CLOSING_MAX: Duration = Duration::from_secs(2);
-/// Maximum size of one write, in bytes. A kernel accepts a few hundred kilobytes at a time.
+/// Maximum size of one write, in bytes. The kernel accepts a few hundred kilobytes at a time.
 const WRITE_BYTES: usize = 256 << 10;
 /// Initial buffer size for a packet without a transaction.
 const PACKET_BYTES: usize = 64;
@@ -49,26 +49,26 @@ const PIECES_KEPT: usize = 64;
 /// the task encrypts and writes all data.
 pub(crate) struct Link {
     pub(crate) peer: SocketAddr,
-    /// Time at which the connection was opened.
+    /// When the connection was opened.
     pub(crate) established: WallMillis,
-    /// Server id (sid) of the learner, once the learner has sent it.
+    /// The learner's server id (sid), once it has been received.
     sid: OnceLock<Sid>,
     /// Whether the learner's completed synchronization has been logged.
     is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
-    /// Wakes the task for packets that are not urgent: see [`Link::flush_at`].
+    /// Wakes the connection's task for non-urgent packets: see [`Link::flush_at`].
     wake_when_due: Notify,
     /// Notified when the queue is empty.
     drained: Notify,
     over: Notify,
-    /// Wakes the task of a TLS connection that must be closed immediately.
+    /// Wakes a TLS connection's task when the connection must be closed immediately.
     abandoned: Notify,
     /// Reader for the part of the transaction log that is being sent to the learner.
     log: Mutex<Option<LogPartReader>>,
     unhandled: AtomicUsize,
     has_room: Notify,
-    /// Whether the transfer of a tree has made progress since the last call to [`Link::take_progress`].
+    /// Whether a tree transfer has made progress since the last call to [`Link::take_progress`].
     has_moved: AtomicBool,
     /// Number of packets received, and how many of them were forwarded client requests.
     received: AtomicU64,
@@ -80,23 +80,23 @@ struct Queue {
     /// Bytes to send before `pieces`.
     front: Parts,
     pieces: VecDeque<Piece>,
-    /// Total size of the data in `front` and `pieces`, in bytes, not counting snapshots of the tree.
+    /// Total size of `front` and `pieces` in bytes, excluding tree snapshots.
     bytes: usize,
     packets: Outgoing,
     is_over: bool,
     /// Whether more packets will be queued before the next flush.
     awaits_flush: bool,
-    /// The argument of the last call to [`Link::flush_at`].
+    /// The deadline passed to the last [`Link::flush_at`] call.
     due: Option<Instant>,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
-    /// Duplicate of the socket that the task uses. `None` for a TLS connection, or if the connection is closed.
+    /// A duplicate of the socket used by the connection's task. `None` if the connection uses TLS or is closed.
     socket: Option<TcpStream>,
     is_closed: bool,
 }
 
 enum Piece {
-    /// Packets for this server only.
+    /// Packets sent on this link only.
     Own(Vec<u8>, Packets),
     /// Packets that are also sent to other servers.
     Shared(Section),
@@ -133,10 +133,10 @@ impl Buf for Parts {
     }
 }
 
-/// A captured tree that is sent to a learner.
+/// A captured tree to send to a learner.
 pub(crate) struct TreeSource {
     pub(crate) capture: Capture,
-    /// Generation of the tree at the time of the capture: see [`Applied::tree_generation`].
+    /// The tree's generation when it was captured: see [`Applied::tree_generation`].
     pub(crate) generation: u64,
 }
 
@@ -220,7 +220,7 @@ impl Queue {
             let tried: usize = slices[..count].iter().map(|slice| slice.len()).sum();
             // Ignore errors here: the task's next write to the socket fails with the same error.
             let sent = match &slices[..count] {
-                // The system call for a single buffer is cheaper.
+                // A single-buffer write is cheaper than a vectored one.
                 [only] => socket.write(only),
                 several => socket.write_vectored(several),
             };
@@ -239,7 +239,7 @@ impl Link {
     /// Creates the link for a connection to `peer`.
     ///
     /// # Errors
-    /// If the process has reached its limit of open file descriptors.
+    /// If the process has run out of file descriptors.
     pub(crate) fn new(transport: &Transport, peer: SocketAddr) -> io::Result<Arc<Self>> {
         let queue = Queue {
             socket: transport.duplicate()?,
@@ -270,7 +270,7 @@ impl Link {
         let _ = self.sid.set(sid);
     }
 
-    /// Returns the server id of the learner, if the learner has already sent it.
+    /// Returns the learner's server id, if it has been received.
     pub(crate) fn sid(&self) -> Option<i64> {
         self.sid.get().map(|sid| sid.0)
     }
@@ -332,13 +332,13 @@ impl Link {
         }
     }
 
-    /// Lets the task send the queue.
+    /// Wakes the connection's task to send the queued packets.
     pub(crate) fn flush_later(&self) {
         self.wake.notify_one();
     }
 
-    /// Lets the task send the queue at `due`, together with all packets that are queued in the meantime. Any other kind of
-    /// flush ends the wait.
+    /// Has the connection's task send the queued packets at `due`, along with any queued in the meantime. Any other
+    /// kind of flush sends them sooner.
     pub(crate) fn flush_at(&self, due: Instant) {
         self.queue.lock().due = Some(due);
         self.wake_when_due.notify_one();
@@ -374,12 +374,12 @@ impl Link {
         log.as_mut().map(|reader| reader.read(read.bytes)).transpose()
     }
 
-    /// Returns the number of unsent bytes, not counting snapshots of the tree.
+    /// Returns the number of unsent bytes, excluding tree snapshots.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.queue.lock().bytes
     }
 
-    /// Starts to measure how long packets wait to be sent.
+    /// Starts measuring how long packets wait to be sent.
     pub(crate) fn measure(&self, queue: Option<Arc<LearnerQueue>>) {
         self.queue.lock().packets.measure(queue);
     }
@@ -457,7 +457,7 @@ impl Link {
         self.queue.lock().is_over
     }
 
-    /// Records that the transfer of a tree has made progress.
+    /// Records that a tree transfer has made progress.
     pub(crate) fn moved(&self) {
         self.has_moved.store(true, Ordering::Relaxed);
     }
@@ -487,7 +487,7 @@ impl Link {
     /// Sends all queued data, including data that is queued later, until the connection is closed or fails.
     ///
     /// # Errors
-    /// If the connection fails, or if the tree that is being sent no longer exists.
+    /// If the connection fails, or the tree being sent no longer exists.
     pub(crate) async fn run(&self, mut socket: impl AsyncWrite + Unpin, applied: &Applied) -> io::Result<()> {
         loop {
             let (mut parts, tree, is_over) = {
@@ -521,7 +521,7 @@ impl Link {
         }
     }
 
-    /// Waits until [`Link::flush_at`] has been called, and its time has come.
+    /// Waits for a call to [`Link::flush_at`], and then for the deadline it set.
     async fn until_due(&self) {
         self.wake_when_due.notified().await;
         let due = self.queue.lock().due;
@@ -535,7 +535,7 @@ impl Link {
         loop {
             let is_done = {
                 let replica = applied.read();
-                // The tree is not locked between two reads, so it may have been replaced in the meantime.
+                // The tree is unlocked between reads, so it may have been replaced in the meantime.
                 if applied.tree_generation() != source.generation {
                     return Err(io::Error::other("this server has another tree by now"));
                 }
@@ -564,7 +564,7 @@ impl Link {
             queue.is_over = true;
             queue.bytes = 0;
             queue.packets.clear();
-            // Drop the duplicate of the socket, because it would keep the connection open.
+            // Drop the duplicate socket, which would otherwise keep the connection open.
             queue.socket = None;
             queue.is_closed = true;
             queue.front = Parts::default();
@@ -623,7 +623,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// Returns a link, the socket that its task will use, and the socket of the remote server.
+    /// Returns a link, the socket its task will use, and the remote server's socket.
     pub(crate) async fn link() -> (Arc<Link>, Transport, TcpStream) {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -698,7 +698,7 @@ pub(crate) mod tests {
         server.stop();
     }
 
-    /// Captures the tree of a server.
+    /// Captures a server's tree.
     fn source(server: &Server) -> TreeSource {
         TreeSource {
             capture: server.shared.replica.write().tree_mut().begin_capture(),

@@ -1,7 +1,7 @@
 //! Resolves the addresses of other servers.
 //!
-//! Host names are resolved again for each attempt to connect, because servers can move to other addresses. If a
-//! nameserver is slow or down, the last known addresses are used, so servers can still reconnect.
+//! Host names are re-resolved on every connection attempt, because a server's address can change. If a nameserver is
+//! slow or down, the last known addresses are used, so servers can still reconnect.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,13 +15,13 @@ use zebu_proto::quorum::HostPort;
 
 use crate::activity::{self, Activity};
 
-/// Time limit for resolving host names if at least one address is already known.
+/// Timeout for resolving host names when at least one address is already known.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// Maximum number of cached host names. Without this limit, any program that connects to the election port could fill
-/// the memory with names. The limit is far above the number of names in an ensemble.
+/// Maximum number of cached host names. Without this limit, any program that connects to the election port could
+/// exhaust memory by sending names. The limit is far more than an ensemble needs.
 const NAMES_MAX: usize = 1024;
 
-/// Host and port of a server, with its current or last known IP addresses. If no address is known, the error explains
+/// A server's host and port, with its current or last known IP addresses. If no address is known, the error explains
 /// why.
 pub(crate) type Place = (HostPort, io::Result<Vec<SocketAddr>>);
 
@@ -39,7 +39,7 @@ struct Name {
     is_being_looked_up: bool,
     /// Result of the last successful lookup.
     addresses: Vec<SocketAddr>,
-    /// Error of the latest lookup, if it failed.
+    /// Error from the latest lookup, if it failed.
     failure: Option<(io::ErrorKind, String)>,
 }
 
@@ -100,8 +100,8 @@ impl Names {
         found.collect()
     }
 
-    /// Starts a lookup of this host name, unless one is already in progress. Each lookup runs on a separate thread, so
-    /// that a lookup that hangs does not delay anything else, not even the shutdown of the server.
+    /// Starts looking up this host name, unless a lookup is already in progress. Each lookup runs on its own thread, so
+    /// a hung lookup delays nothing else, not even server shutdown.
     fn begin(self: &Arc<Self>, host: &str) {
         let mut begins = false;
         self.known.send_if_modified(|known| {

@@ -34,7 +34,7 @@ impl Packets {
         Self::one(Zxid(zxid.map_or(0, |zxid| i64::from_be_bytes(*zxid))))
     }
 
-    /// Adds the packets that follow these.
+    /// Appends the packets in `next`, which follow these in the queue.
     pub(crate) const fn extend(&mut self, next: Self) {
         self.count = self.count.saturating_add(next.count);
         if next.last > 0 {
@@ -43,14 +43,14 @@ impl Packets {
     }
 }
 
-/// Packet statistics of a learner's connection since it was opened, or since the last reset.
+/// Packet statistics for a learner's connection since it was opened or last reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Traffic {
     /// Number of packets that are currently waiting to be sent.
     pub(crate) waiting: u64,
     pub(crate) sent: u64,
     pub(crate) received: u64,
-    /// Number of forwarded client requests among the received packets.
+    /// How many of the received packets were forwarded client requests.
     pub(crate) requests: u64,
     /// Zxid of the last packet that was sent, or −1.
     pub(crate) last_zxid: i64,
@@ -63,7 +63,7 @@ pub(crate) struct Outgoing {
     last_zxid: i64,
     /// The batches currently being written, each with its unsent byte count and its packets.
     writing: VecDeque<(usize, Packets)>,
-    /// Receives the measurements for the learner.
+    /// Where the measurements of this learner's queue are recorded.
     measured: Option<Arc<LearnerQueue>>,
     /// The packet being timed: how many packets remain in the queue up to and including it, and when it was queued.
     marked: Option<(u64, Instant)>,
@@ -87,7 +87,7 @@ impl Default for Outgoing {
 }
 
 impl Outgoing {
-    /// Starts to measure the queue of a learner.
+    /// Starts measuring a learner's queue.
     pub(crate) fn measure(&mut self, queue: Option<Arc<LearnerQueue>>) {
         self.measured = queue;
     }

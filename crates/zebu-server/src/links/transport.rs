@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use zebu_tls::TlsStream;
 
-/// Time limit for the other end to close a connection: see [`finish`].
+/// How long to wait for the peer to close a connection: see [`finish`].
 const FINISHING_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to another server, after any required TLS handshake.
@@ -26,7 +26,7 @@ impl Transport {
     /// the owner of the connection can encrypt data.
     ///
     /// # Errors
-    /// If the process has reached its limit of open file descriptors.
+    /// If the process has run out of file descriptors.
     pub(crate) fn duplicate(&self) -> io::Result<Option<StdTcpStream>> {
         match self {
             Self::Plain(socket) => Ok(Some(SockRef::from(socket).try_clone()?.into())),
@@ -48,9 +48,9 @@ impl Transport {
     }
 }
 
-/// Closes a stream after the last message, and waits until the other end has closed it too. Without this wait, the
-/// message could be lost: if a socket is closed while it contains unread data, the kernel resets the connection. On a
-/// TLS connection, the unread data may be a message of the TLS protocol itself.
+/// Closes a stream after the last message and waits for the peer to close it too. Without this wait, the message could
+/// be lost, because closing a socket with unread data makes the kernel reset the connection. On a TLS connection, that
+/// unread data may be a TLS protocol message.
 ///
 /// # Errors
 /// If the other end has sent invalid data or a TLS alert.

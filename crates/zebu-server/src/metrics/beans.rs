@@ -9,15 +9,15 @@ use super::table::{Number, Source, rows};
 use super::view::View;
 use crate::shared::ServerRole;
 
-/// Labels that a metric has if the server is a member of an ensemble.
+/// Labels attached to a metric when the server is an ensemble member.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Labels {
     Nothing,
-    /// Id and role of the server.
+    /// The server's id and role.
     Server,
 }
 
-/// Names of the exported metrics, each with the table row that provides its value, and its labels.
+/// The exported metrics. Each entry gives the name, the metrics table row that supplies the value, and the labels.
 const NAMES: [(&str, &str, Labels); 11] = [
     ("zookeeper_quorumsize", "quorum_size", Labels::Nothing),
     ("zookeeper_numaliveconnections", "num_alive_connections", Labels::Server),
@@ -32,7 +32,7 @@ const NAMES: [(&str, &str, Labels); 11] = [
     ("zookeeper_inmemorydatatree_watchcount", "watch_count", Labels::Server),
 ];
 
-/// Adds all names to the page.
+/// Adds all JMX bean metrics to the Prometheus page.
 pub(super) fn add(view: &View<'_>, page: &mut Page<'_>) {
     let sid = view.shared.config.server_id.map_or(0, |sid| sid.0).to_string();
     let member_type = match view.role {

@@ -1,9 +1,8 @@
 //! All metrics that a server reports about itself.
 //!
-//! [`table`] has one row for each metric, with its name, its description, and a function that reads its value. The
-//! four-letter word `mntr`, the admin command `monitor`, the page for Prometheus and `docs/metrics.md` are generated
-//! from this table, so they always agree. The functions read from a [`view::View`], which contains the state of a
-//! server at one moment.
+//! [`table`] has one row per metric, with its name, its description, and a function that reads its value. The `mntr`
+//! four-letter word, the `monitor` admin command, the Prometheus page and `docs/metrics.md` are all generated from this
+//! table, so they always agree. The functions read from a [`view::View`], a point-in-time view of the server's state.
 //!
 //! To add a metric, measure it in `stats`, and add a row to the table.
 

@@ -13,12 +13,12 @@ use super::view::{Figures, View};
 use crate::java_text::{Decimal, version};
 use crate::shared::{ServerRole, Shared};
 
-/// A value of `mntr`.
+/// A value in the `mntr` reply.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Value {
     Text(String),
     Whole(i64),
-    /// Rounded to four places when it is shown.
+    /// Rounded to four decimal places for display.
     Decimal(f64),
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn mntr(shared: &Shared) -> String {
     reply
 }
 
-/// Returns all values of this server with their keys, without the prefix `zk_`.
+/// Returns all of this server's metric values with their keys, without the `zk_` prefix.
 pub(crate) fn values(shared: &Shared) -> Vec<(String, Value)> {
     let view = View::new(shared);
     let mut values = Values(Vec::new());
@@ -86,7 +86,7 @@ pub(crate) fn values(shared: &Shared) -> Vec<(String, Value)> {
     values.0
 }
 
-/// Collects the values in the order of the reply.
+/// Collects values in the order they appear in the `mntr` reply.
 struct Values(Vec<(String, Value)>);
 
 impl Values {
@@ -94,7 +94,7 @@ impl Values {
         self.0.push((key.to_owned(), value));
     }
 
-    /// Adds the values that are strings. They come first in the reply.
+    /// Adds the string values, which come first in the `mntr` reply.
     fn about_server(&mut self, view: &View<'_>) {
         self.put("version", Value::Text(version()));
         self.put("server_state", Value::Text(view.role.to_string()));
@@ -146,7 +146,7 @@ fn by(label: &str, name: &str) -> String {
     key + name
 }
 
-/// Adds up the values of labels that result in the same key, such as `my-app` and `my_app`.
+/// Sums the values of labels that map to the same key, such as `my-app` and `my_app`.
 fn united<V: Unite>(name: &str, values: Vec<(String, V)>) -> BTreeMap<String, V> {
     let mut united = BTreeMap::new();
     for (label, value) in values {

@@ -1,4 +1,4 @@
-//! Writes metrics in the text format of Prometheus, or in OpenMetrics.
+//! Writes metrics in the Prometheus text format or in OpenMetrics.
 
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
@@ -7,26 +7,26 @@ use super::table::{Metric, Number, Source, Unit};
 use super::view::{Figures, Histogram, SHARES, View};
 use crate::config::MetricNames;
 
-/// Format and contents of the page that a collector has requested.
+/// Format and contents of the metrics page that a collector requested.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
     pub(crate) names: MetricNames,
     /// Whether to use OpenMetrics instead of the Prometheus text format. OpenMetrics requires the metric names of
     /// ZooKeeper 3.10.
     pub(crate) is_open: bool,
-    /// The samples to show; all if empty.
+    /// The samples to include. An empty set means all samples.
     pub(crate) only: BTreeSet<String>,
     /// Whether to include process metrics. Some of them use the conventional JVM metric names.
     pub(crate) with_process: bool,
 }
 
-/// A label of a sample: its name and its value.
+/// A sample label, as a name and a value.
 pub(super) type Label<'a> = (&'static str, &'a str);
 
 /// Name of the label whose value is a top-level node or a server id.
 const KEY: &str = "key";
 
-/// Type of a value.
+/// Metric type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Gauge,
@@ -35,7 +35,7 @@ pub(super) enum Kind {
     Histogram,
 }
 
-/// The page as far as it is written.
+/// A metrics page under construction.
 pub(super) struct Page<'a> {
     pub(super) text: String,
     pub(super) wanted: &'a Wanted,
@@ -120,8 +120,8 @@ impl Page<'_> {
         if samples.is_empty() && !self.wanted.only.is_empty() {
             return;
         }
-        // In the text format, the suffix `_total` belongs to the name of the counter. In OpenMetrics, it belongs only
-        // to the name of the sample.
+        // In the text format, the `_total` suffix is part of the counter's name. In OpenMetrics, it is only part of the
+        // sample's name.
         let ending = if has_total && !self.wanted.is_open {
             "_total"
         } else {
@@ -141,7 +141,7 @@ impl Page<'_> {
     }
 }
 
-/// The samples of one value.
+/// The samples of one metric.
 pub(super) struct Samples<'a> {
     text: String,
     base: &'a str,
@@ -165,9 +165,8 @@ impl Samples<'_> {
         let _ = writeln!(self.text, "{end} {value}");
     }
 
-    /// Adds the samples of a summary. `shares` contains indexes in [`SHARES`]. As in Java, the quantiles cover only the
-    /// last few minutes, and are `NaN` if nothing was measured in that time. The sum and the count cover the whole
-    /// time.
+    /// Adds a summary's samples. `shares` holds indexes into [`SHARES`]. As in Java, the quantiles cover only the last
+    /// few minutes, and are `NaN` if nothing was measured in that window. The sum and count are cumulative.
     fn figures(&mut self, figures: &Figures, shares: &[usize], label: Option<&str>) {
         let reading = &figures.reading;
         let labels: Vec<Label<'_>> = label.map(|label| (KEY, label)).into_iter().collect();

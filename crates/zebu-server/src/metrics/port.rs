@@ -1,4 +1,4 @@
-//! The ports for Prometheus.
+//! The Prometheus metrics ports.
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
@@ -27,10 +27,10 @@ const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const PLAIN: &str = "text/plain; charset=utf-8";
 
-/// Reads the files with keys and certificates, if a port for metrics accepts TLS.
+/// Reads the key and certificate files if a metrics port accepts TLS.
 ///
 /// # Errors
-/// If a file cannot be used.
+/// If a key or certificate file is unusable.
 pub(crate) fn check_files(config: &Config) -> Result<(), StartError> {
     match config.metrics.is_enabled && config.metrics.https.is_some() {
         true => tls_context(config).map(drop),
@@ -45,15 +45,15 @@ fn tls_context(config: &Config) -> Result<TlsContext, StartError> {
     })
 }
 
-/// The open ports, which do not answer yet.
+/// Metrics ports that are open but not yet serving requests.
 pub(crate) struct MetricsPorts(Vec<(TcpListener, Protection)>);
 
 impl MetricsPorts {
-    /// Opens the metrics ports. Opens none if the metrics provider for Prometheus is not configured.
+    /// Opens the metrics ports, or none if the Prometheus metrics provider is not configured.
     ///
     /// # Errors
-    /// If a key store cannot be used. If a port cannot be opened, the error is only logged, because clients do not need
-    /// the port. (Java ZooKeeper does not start in this case.)
+    /// If a key store is unusable. Failure to open a port is only logged, because clients do not need it. (Java
+    /// ZooKeeper refuses to start in that case.)
     pub(crate) fn open(config: &Config) -> Result<Self, StartError> {
         let metrics = &config.metrics;
         if !metrics.is_enabled {
@@ -80,7 +80,7 @@ impl MetricsPorts {
         Ok(Self(ports.collect()))
     }
 
-    /// Starts to answer requests on the open ports. Returns the addresses of the ports.
+    /// Starts serving requests on the open ports, and returns their addresses.
     ///
     /// # Errors
     /// If a socket cannot be used.
@@ -89,7 +89,7 @@ impl MetricsPorts {
             let shared = shared.clone();
             thread.run(async move {
                 let mut copies = tokio::time::interval(COPY_INTERVAL);
-                // The first tick is immediate.
+                // A Tokio interval's first tick completes immediately, so skip it.
                 copies.tick().await;
                 loop {
                     copies.tick().await;
@@ -112,10 +112,10 @@ impl MetricsPorts {
     }
 }
 
-/// Answers the requests of collectors.
+/// Serves requests from metrics collectors.
 struct Metrics {
     shared: Arc<Shared>,
-    /// Allows one page to be made at a time.
+    /// Ensures that only one metrics page is rendered at a time.
     turns: Arc<Semaphore>,
 }
 
@@ -183,8 +183,7 @@ impl Metrics {
                     false => response,
                 }
             }
-            // The request failed because of a panic, which has already been reported. Compression into memory cannot
-            // fail.
+            // In-memory compression cannot fail, so the cause must be a panic, which has already been reported.
             Ok(Err(_)) | Err(_) => Response::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 PLAIN,

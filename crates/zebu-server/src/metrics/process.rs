@@ -1,4 +1,4 @@
-//! Statistics about this process from the operating system. Each is `None` on systems without `/proc`.
+//! Process statistics from the operating system. Each is `None` on systems without `/proc`.
 
 use std::fs;
 use std::path::Path;
@@ -23,12 +23,12 @@ pub(super) fn open_files_max() -> Option<u64> {
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Memory and time that this process uses.
+/// This process's memory and time usage.
 #[derive(Default)]
 pub(super) struct Process {
     resident_bytes: Option<u64>,
     virtual_bytes: Option<u64>,
-    /// Memory that this process may use: the limit of its control group, or the memory of the machine.
+    /// Memory available to this process: its cgroup limit, or the machine's total memory.
     memory_bytes_max: Option<u64>,
     threads: Option<u64>,
     cpu_seconds: Option<f64>,
@@ -40,7 +40,7 @@ impl Process {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let status = read("/proc/self/status");
         let stat = read("/proc/self/stat");
-        // The name of the process is in parentheses and may contain any character, so read the fields after the last
+        // The process name is in parentheses and may contain any character, so read the fields after the last
         // parenthesis.
         let fields: Vec<f64> = stat
             .rsplit_once(')')
@@ -75,7 +75,7 @@ fn kilobytes(lines: &str, key: &str) -> Option<u64> {
     number(lines, key).map(|kilobytes: u64| kilobytes * 1024)
 }
 
-/// Returns how much memory this process may use: the lowest limit of its control groups, or the memory of the machine.
+/// Returns the memory available to this process: its lowest cgroup limit, or the machine's total memory.
 fn memory_max() -> Option<u64> {
     let machine = kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -102,8 +102,8 @@ fn limit(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
-/// Adds the values to the page. Alert rules for Java servers use the heap metrics of the JVM, so the memory of this
-/// process is also reported under those names.
+/// Adds the process metrics to the Prometheus page. Alert rules for Java servers use JVM heap metrics, so this
+/// process's memory is also reported under those names.
 pub(super) fn add(process: &Process, page: &mut Page<'_>, has_new_names: bool) {
     let (used, max) = match has_new_names {
         true => ("jvm_memory_used_bytes", "jvm_memory_max_bytes"),

@@ -1,8 +1,7 @@
-//! The page for Prometheus.
+//! The Prometheus metrics page.
 //!
-//! Names, types and labels are those of Java ZooKeeper 3.9, which always uses the text format of Prometheus. In release
-//! 3.10, the names of counters end with `_total`. OpenMetrics requires this suffix, so that format is available only
-//! with the names of release 3.10.
+//! Names, types and labels match Java ZooKeeper 3.9, which always uses the Prometheus text format. In release 3.10,
+//! counter names end in `_total`. OpenMetrics requires this suffix, so it is available only with the 3.10 names.
 //!
 //! Source: `PrometheusMetricsProvider`, releases 3.9 and 3.10.
 
@@ -18,7 +17,7 @@ use crate::shared::Shared;
 /// duration as a histogram instead.
 const ONLY_IN_MNTR: [&str; 2] = ["clock_ms", "node_step_time_us"];
 
-/// Returns the page.
+/// Renders the Prometheus page.
 pub(crate) fn page(shared: &Shared, wanted: &Wanted) -> String {
     let view = View::new(shared);
     let mut page = Page {

@@ -1,4 +1,4 @@
-//! Checks that `docs/metrics.md` lists every row of the table.
+//! Checks that `docs/metrics.md` lists every row of the metrics table.
 
 use std::fmt::Write;
 

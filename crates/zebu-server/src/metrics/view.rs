@@ -1,4 +1,4 @@
-//! The state of a server at one moment, from which the table of metrics reads its values.
+//! A point-in-time view of a server's state, from which the metrics table reads its values.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::stats::{Distribution, Reading, ServerStats};
 /// The quantiles that [`Figures`] contains, as fractions between 0 and 1.
 pub(crate) const SHARES: [f64; 5] = [0.5, 0.9, 0.95, 0.99, 0.999];
 
-/// The state of a server at one moment. Locks are held only while this value is created.
+/// A point-in-time view of a server's state. Locks are held only while the view is being built.
 pub(crate) struct View<'a> {
     pub(super) shared: &'a Shared,
     pub(super) stats: &'a ServerStats,
@@ -39,8 +39,8 @@ impl<'a> View<'a> {
         let (nodes, data_bytes, ephemerals) = {
             let replica = shared.replica.read();
             let tree = replica.tree();
-            // Java ZooKeeper's tree contains the root under two names, the empty string and `/`, so count one more node
-            // and one more byte.
+            // Java ZooKeeper stores the root under two names, the empty string and `/`, so count one extra node and one
+            // extra byte.
             (tree.node_count() + 1, tree.data_bytes() + 1, tree.ephemeral_count())
         };
         let (watches, fired) = {
@@ -69,13 +69,13 @@ impl<'a> View<'a> {
         self.quotas.get_or_init(|| quotas::read(self.shared))
     }
 
-    /// Returns the value of a gauge of the leader.
+    /// Returns the value of a leader gauge.
     pub(super) fn load(&self, gauge: fn(&LeaderStats) -> &AtomicU64) -> u64 {
         gauge(self.leader).load(Ordering::Relaxed)
     }
 }
 
-/// Measured values at one moment.
+/// A point-in-time summary of measured values.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Figures {
     pub(super) reading: Reading,
@@ -139,7 +139,7 @@ impl From<Reading> for Figures {
 
 /// A histogram in seconds, as Prometheus expects it.
 pub(crate) struct Histogram {
-    /// Upper limit of each bucket, with the number of values below this limit.
+    /// Each bucket's upper bound, with the number of values below it.
     pub(super) below: Vec<(f64, u64)>,
     pub(super) count: u64,
     pub(super) sum_seconds: f64,
@@ -147,18 +147,18 @@ pub(crate) struct Histogram {
 
 #[allow(clippy::cast_precision_loss, reason = "times for people")]
 impl Histogram {
-    /// Creates a histogram from values in milliseconds. The limits range from 1 ms to 16 s.
+    /// Creates a histogram from values in milliseconds. Bucket bounds range from 1 ms to 16 s.
     pub(super) fn of_ms(distribution: &Distribution) -> Self {
         Self::new(distribution, 0, 14, 1e3)
     }
 
-    /// Creates a histogram from values in microseconds. The limits range from 16 µs to 16 s.
+    /// Creates a histogram from values in microseconds. Bucket bounds range from 16 µs to 16 s.
     pub(super) fn of_us(distribution: &Distribution) -> Self {
         Self::new(distribution, 4, 24, 1e6)
     }
 
-    /// Creates a histogram whose limits are the powers of two from 2^`first` to 2^`last`. `per_second` converts them to
-    /// seconds.
+    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`. `per_second` converts
+    /// them to seconds.
     fn new(distribution: &Distribution, first: u32, last: u32, per_second: f64) -> Self {
         let counts = distribution.below_powers(first, last);
         let reading = distribution.read();

@@ -1,4 +1,4 @@
-//! Measurements of the node thread.
+//! Node thread measurements.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ const ACK_INTERVAL: u64 = 1000;
 /// Maximum number of learners whose acknowledgements are measured.
 const LEARNERS_MAX: usize = 64;
 
-/// A transaction that was selected to measure how long each learner takes to acknowledge it.
+/// A transaction sampled to measure how long each learner takes to acknowledge it.
 struct Marked {
     zxid: Zxid,
     prepared: WallMillis,
@@ -31,7 +31,7 @@ struct Marked {
 /// Measures how long requests and transactions wait. Uses the start time of the node thread's current step, to avoid
 /// reading the clock for each one. Publishes the measurements to [`ServerStats`] at most once per millisecond.
 pub(crate) struct NodeTimes {
-    /// Time at which the current step began.
+    /// Start time of the current step.
     began: Now,
     /// Time of the last report.
     reported: Millis,
@@ -83,7 +83,7 @@ impl NodeTimes {
         }
     }
 
-    /// Begins a step of the node thread.
+    /// Records the start of a node thread step.
     pub(crate) const fn begin(&mut self, now: Now) {
         self.began = now;
     }
@@ -144,7 +144,8 @@ impl NodeTimes {
             LeaderMessage::Proposal { zxid, txn } | LeaderMessage::Inform { zxid, txn } => Some((*zxid, &txn[..])),
             _ => None,
         });
-        // Messages without a proposal show that this server is an observer, which receives only committed transactions.
+        // If none of the messages is a proposal, this server is an observer, which receives only committed
+        // transactions.
         let is_observer = !said
             .iter()
             .any(|message| matches!(message, LeaderMessage::Proposal { .. }));
@@ -156,7 +157,7 @@ impl NodeTimes {
         });
     }
 
-    /// Measures an event of the ensemble.
+    /// Updates the measurements for an ensemble event.
     pub(crate) fn member_event(&mut self, stats: &ServerStats, event: &Event<'_>) {
         let Now { mono, wall } = self.began;
         match event {
@@ -205,8 +206,8 @@ impl NodeTimes {
         }
     }
 
-    /// Records that a batch of transactions is about to be written to the log. On a standalone server, also begins to
-    /// track these transactions, because they have only just been prepared.
+    /// Records that a batch of transactions is about to be written to the log. On a standalone server, also starts
+    /// tracking them, because they have only just been prepared.
     pub(crate) fn log_begins(&mut self, stats: &ServerStats, batch: &LogBatch, is_distributed: bool) {
         if !is_distributed {
             self.txns.add(batch.records(), None, |_| {});
@@ -237,7 +238,7 @@ impl NodeTimes {
         });
     }
 
-    /// Records that transactions were applied at the time `now`.
+    /// Records that transactions were applied at `now`.
     pub(crate) fn applied(&mut self, stats: &ServerStats, progress: &Progress, now: Millis) {
         let count = progress.count.saturating_sub(self.applied_count);
         if count == 0 {
@@ -253,15 +254,15 @@ impl NodeTimes {
         });
     }
 
-    /// Records how long the node thread has waited for readers. The wait began at `since`; `None` means that there was
-    /// no wait.
+    /// Records how long the node thread waited for readers. `since` is the start of the wait, or `None` if there was no
+    /// wait.
     pub(crate) fn waited_for_readers(&mut self, stats: &ServerStats, since: Option<Instant>) {
         let waited = since.map_or(Duration::ZERO, |since| since.elapsed());
         let micros = u64::try_from(waited.as_micros()).unwrap_or(u64::MAX);
         self.readers.add(&stats.node.readers_us, micros);
     }
 
-    /// Ends a step of the node thread. Adds the collected measurements to `stats` at most once per millisecond.
+    /// Records the end of a node thread step. Adds the collected measurements to `stats` at most once per millisecond.
     pub(crate) fn end(&mut self, stats: &ServerStats) {
         match std::mem::take(&mut self.taken_now) {
             0 => {}

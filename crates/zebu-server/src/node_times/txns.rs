@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use zebu_proto::{WallMillis, Zxid};
 
-/// Maximum length of the queue of transactions in flight. If the queue is full, the oldest transactions are not
-/// measured. Usually, one entry is added per millisecond.
+/// Maximum length of the in-flight transaction queue. When it is full, the oldest transactions go unmeasured. Usually,
+/// one entry is added per millisecond.
 const PORTIONS_MAX: usize = 4096;
 /// The prepare timestamp is read once every this many transactions, because reading every one has a measurable cost.
 /// The transactions in between reuse the last timestamp read.
@@ -13,16 +13,16 @@ const TXNS_PER_TIME: usize = 32;
 /// Byte offset of the timestamp in a serialized transaction. It follows the session, the cxid and the zxid.
 const TIME_AT: usize = 20;
 
-/// A stage that transactions reach.
+/// A processing stage that transactions pass through.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// Their flush to disk begins.
+    /// The flush to disk has started.
     Flushing,
-    /// They are durable on this server.
+    /// The transactions are durable on this server.
     Logged,
-    /// A quorum has logged them.
+    /// A quorum has logged the transactions.
     Committed,
-    /// They are applied to the tree.
+    /// The transactions have been applied to the tree.
     Applied,
 }
 
@@ -31,9 +31,9 @@ pub(super) enum Stage {
 pub(super) struct Portion {
     last: Zxid,
     pub(super) count: u64,
-    /// Time at which the transactions were prepared, on the clock of the server that prepared them.
+    /// When the transactions were prepared, according to the preparing server's clock.
     pub(super) prepared: WallMillis,
-    /// Time at which this server prepared or received the transactions, on its own clock.
+    /// When this server prepared or received the transactions, according to its own clock.
     pub(super) arrived: WallMillis,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
     /// Number of entries that have been removed from the front of `portions`.
     removed: usize,
-    /// For each stage, the number of entries of `portions` that have reached it. Removed entries are counted too.
+    /// For each stage, how many entries in `portions` have reached it, including entries since removed.
     reached: [usize; 4],
 }
 
@@ -83,8 +83,8 @@ impl TxnsInFlight {
         }
     }
 
-    /// Records that all transactions up to `last` have reached a stage. Calls `measure` for those that have not reached
-    /// the stage before.
+    /// Records that all transactions up to `last` have reached a stage. Calls `measure` for those reaching it for the
+    /// first time.
     pub(super) fn reach(&mut self, stage: Stage, last: Zxid, mut measure: impl FnMut(&Portion)) {
         let mut at = self.reached[stage as usize].max(self.removed);
         while let Some(portion) = self.portions.get(at - self.removed)
@@ -111,7 +111,7 @@ impl TxnsInFlight {
     }
 }
 
-/// Returns the time at which a serialized transaction was prepared.
+/// Returns a serialized transaction's prepare timestamp.
 pub(super) fn time_of(txn: &[u8]) -> Option<WallMillis> {
     let time = txn.get(TIME_AT..)?.first_chunk()?;
     Some(WallMillis(i64::from_be_bytes(*time)))

@@ -32,7 +32,7 @@ impl Turn<'_> {
         self.conn.close(Close::AfterOutput);
     }
 
-    /// Logs why a client is refused.
+    /// Logs why a client was refused.
     pub(super) fn log_refusal(&self, cause: &'static str) {
         self.shared.client_faults.refused(self.conn.peer, cause);
     }

@@ -1,4 +1,4 @@
-//! Handles requests that have waited for a long time because the server had too many requests in flight.
+//! Handles requests that were held back for a long time because the server had too many requests in flight.
 
 use zebu_node::Answered;
 use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame};

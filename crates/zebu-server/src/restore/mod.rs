@@ -1,8 +1,8 @@
-//! Replaces the tree of a running server with the tree in a snapshot.
+//! Replaces a running server's tree with the tree from a snapshot.
 //!
-//! All changes are ordinary transactions: they are logged, replicated to all servers, and trigger watches. A separate
-//! thread receives the snapshot ([`received`]), compares it with the current tree in portions
-//! ([`zebu_tree::Restoration`]), and sends the changes to the node thread ([`steps`]). Clients cannot write in the
+//! All changes are ordinary transactions: they are logged, are replicated to all servers, and trigger watches. A
+//! separate thread receives the snapshot ([`received`]), compares it with the current tree in batches
+//! ([`zebu_tree::Restoration`]), and sends the changes to the node thread ([`steps`]). Client writes are blocked in the
 //! meantime.
 //!
 //! If a restore is interrupted, its changes are only partly applied. The next attempt applies the rest.
@@ -34,10 +34,10 @@ const STEP_CHANGES: usize = 256;
 /// A step also ends once its changes write this many bytes. This keeps the steps in flight far below the backlog at
 /// which a leader disconnects its followers.
 const STEP_BYTES: usize = 1 << 20;
-/// Maximum number of attempts to make the tree equal to the snapshot. Another attempt is needed only if nodes have
-/// expired in the meantime.
+/// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes have expired in the
+/// meantime.
 const ATTEMPTS_MAX: usize = 5;
-/// Interval at which a waiting thread checks whether the server is stopping.
+/// How often a waiting thread checks whether the server is stopping.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The result of a successful restore.
@@ -58,7 +58,7 @@ impl Restored {
     }
 }
 
-/// The reason why a snapshot was not restored.
+/// Why a snapshot was not restored.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RestoreError {
     /// The snapshot is damaged, or contains nodes that a server cannot store.
@@ -121,7 +121,7 @@ struct Work<'a> {
 }
 
 impl Work<'_> {
-    /// Changes the tree until it equals the snapshot.
+    /// Modifies the tree until it matches the snapshot.
     fn replace(&mut self) -> Result<(), RestoreError> {
         let began = Instant::now();
         for attempt in 0..ATTEMPTS_MAX {
@@ -189,8 +189,8 @@ impl Work<'_> {
         self.finish()
     }
 
-    /// Checks whether the tree already equals the snapshot. Used if this server is not the leader and cannot change the
-    /// tree.
+    /// Checks whether the tree already matches the snapshot. Used when this server is not the leader and so cannot
+    /// modify the tree.
     fn compare_only(&mut self) -> Result<(), RestoreError> {
         // The comparison is valid only if the tree did not change in the meantime.
         for _ in 0..ATTEMPTS_MAX {
@@ -235,7 +235,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Waits until the changes of all steps are applied.
+    /// Waits until every step's changes have been applied.
     fn finish(&mut self) -> Result<(), RestoreError> {
         while !self.in_flight.is_empty() {
             self.wait_for_oldest()?;

@@ -1,4 +1,4 @@
-//! Receives a snapshot into a temporary folder, and loads it just as a server does at startup.
+//! Receives a snapshot into a temporary directory, and loads it just as a server does at startup.
 
 use std::fs::File;
 use std::io::{ErrorKind, Write as _};
@@ -16,12 +16,12 @@ use zebu_tree::{Loader, Settings, Tree, Verdict};
 use super::RestoreError;
 use crate::shared::Shared;
 
-/// Name of the temporary folder, which is created next to the snapshots. Servers ignore it.
+/// Name of the temporary directory, which is created next to the snapshots. Servers ignore it.
 const FOLDER: &str = "zebu.restore";
-/// Folder in a data directory that contains the snapshots.
+/// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
-/// Zxid in the file name of the received snapshot. Any zxid would do, because no log follows the snapshot. With 0, the
-/// store treats an incomplete snapshot as the beginning of a new database.
+/// Zxid used in the received snapshot's file name. Any zxid would do, because no log follows the snapshot. With 0, the
+/// store treats an incomplete snapshot as the start of a new database.
 const ZXID: Zxid = Zxid::ZERO;
 /// Free disk space required on top of the reserve before writing each portion of the snapshot, in bytes.
 const PORTION_BYTES: u64 = 1 << 20;
@@ -71,7 +71,7 @@ fn suffix(start: &[u8]) -> Result<&'static str, RestoreError> {
     }
 }
 
-/// Loads the snapshot of `length` bytes from `folder`.
+/// Loads the `length`-byte snapshot from `folder`.
 fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreError> {
     let options = StoreOptions {
         record_bytes_max: shared.store.options().record_bytes_max,
@@ -103,7 +103,7 @@ fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreEr
     })
 }
 
-/// The temporary folder. It is removed when this value is dropped.
+/// The temporary directory, which is removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -134,12 +134,12 @@ fn place(shared: &Shared) -> PathBuf {
     shared.config.data_dir.join(VERSION_DIR).join(FOLDER)
 }
 
-/// Removes the folder left by an earlier process that crashed while receiving a snapshot.
+/// Removes the temporary directory left behind by an earlier process that crashed while receiving a snapshot.
 pub(crate) fn remove_leftover(shared: &Shared) {
     drop(Folder(place(shared)));
 }
 
-/// Builds the tree from the contents of the snapshot. Sessions are not restored.
+/// Builds a tree from the snapshot's contents. Sessions are not restored.
 struct Sink<'a> {
     shared: &'a Shared,
     settings: Settings,

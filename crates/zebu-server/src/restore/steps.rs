@@ -1,4 +1,4 @@
-//! The steps of a restore that the node thread has not completed yet.
+//! Restore steps that the node thread has not yet completed.
 
 use std::sync::mpsc::SyncSender;
 
@@ -6,12 +6,12 @@ use zebu_proto::Zxid;
 
 use crate::events::ServerNode;
 
-/// The steps whose transactions are not applied yet.
+/// Restore steps whose transactions have not been applied yet.
 #[derive(Default)]
 pub(crate) struct RestoreSteps(Vec<(Zxid, SyncSender<()>)>);
 
 impl RestoreSteps {
-    /// Adds a step. `last` is the last transaction of the step, or `None` if the node has refused the step.
+    /// Adds a step. `last` is the step's last transaction, or `None` if the node rejected the step.
     pub(crate) fn add(&mut self, last: Option<Zxid>, done: SyncSender<()>) {
         self.0.extend(last.map(|last| (last, done)));
     }
@@ -20,7 +20,7 @@ impl RestoreSteps {
         self.0.is_empty()
     }
 
-    /// Reports the steps that are complete.
+    /// Signals each step that has completed.
     pub(crate) fn report(&mut self, node: &ServerNode) {
         if !node.is_restoring() {
             self.0.clear();

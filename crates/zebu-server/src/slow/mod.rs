@@ -1,5 +1,5 @@
-//! Finds slow writes and syncs, and logs how long each of their stages took. If a collector is configured, also exports
-//! the stages as OpenTelemetry spans.
+//! Detects slow writes and syncs, and logs how long each stage took. If a collector is configured, also exports the
+//! stages as OpenTelemetry spans.
 //!
 //! The node thread reads the clock only once per batch of events, log entries or replies, so measuring costs almost
 //! nothing. All requests in a batch therefore share the same timestamps.
@@ -20,10 +20,10 @@ mod spans;
 /// Maximum number of slow requests logged per interval. Beyond that, only a count is logged.
 const LINES_MAX: u64 = 10;
 const INTERVAL_MS: u64 = 10_000;
-/// Maximum length of a logged path, in characters. Longer paths are shortened.
+/// Maximum length of a logged path, in characters. Longer paths are truncated.
 const PATH_CHARS_MAX: usize = 200;
 
-/// Measures the stages of requests, and reports slow requests.
+/// Times each request's stages and reports slow requests.
 pub(crate) struct SlowRequests {
     /// Latency at which a request counts as slow, in milliseconds. `u64::MAX` if slow requests are not logged.
     threshold_ms: u64,
@@ -58,7 +58,7 @@ impl Marks {
         }
     }
 
-    /// Returns the time at which a transaction reached the stage.
+    /// Returns the time at which a transaction reached the stage that these marks track.
     fn time_of(&self, zxid: Zxid) -> Option<Millis> {
         let at = self.0.partition_point(|(last, _)| *last < zxid);
         self.0.get(at).map(|(_, time)| *time)
@@ -75,7 +75,7 @@ impl Marks {
 struct Found {
     request: Observed,
     stages: Stages,
-    /// Whether to log the request. Otherwise, it is only exported.
+    /// Whether to log the request. If not, it is only exported.
     is_logged: bool,
 }
 
@@ -403,7 +403,7 @@ mod tests {
         }
         let logged = slow.found.iter().filter(|found| found.is_logged).count() as u64;
         assert_eq!(logged, LINES_MAX);
-        // Two of the first ten are sampled too.
+        // Two of the ten logged requests are also sampled, so do not count them twice.
         assert_eq!(slow.found.len(), 10 + 25 - 2);
     }
 

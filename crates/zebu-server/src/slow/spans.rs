@@ -1,4 +1,4 @@
-//! Exports requests and their stages as OpenTelemetry spans. Sends them to a collector as JSON, with OTLP over HTTP.
+//! Exports requests and their stages as OpenTelemetry spans, sending them to a collector as JSON over OTLP/HTTP.
 //!
 //! The node thread only adds requests to a queue, so the export never delays clients. If the queue is full or the
 //! collector does not answer, spans are lost.
@@ -27,7 +27,7 @@ use crate::random::{Random, random_seed};
 const WAITING_MAX: usize = 1024;
 /// How long the exporter collects requests before sending them as a batch.
 const COLLECT: Duration = Duration::from_secs(1);
-/// Time limit for sending one message to the collector. The limit also applies while the server stops.
+/// Timeout for sending one message to the collector. It also applies during shutdown.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between log messages about lost spans.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
@@ -49,7 +49,7 @@ pub(super) struct Exporter {
 }
 
 impl Exporter {
-    /// Starts to export spans to the URL `endpoint`. Returns `None` if the URL is invalid or the thread cannot be
+    /// Starts exporting spans to the `endpoint` URL. Returns `None` if the URL is invalid or the thread cannot be
     /// started.
     pub(super) fn start(endpoint: &str) -> Option<Self> {
         let endpoint: Uri = endpoint.parse().ok()?;

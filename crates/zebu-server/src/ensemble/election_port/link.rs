@@ -1,4 +1,4 @@
-//! A connection on the election port, which sends and receives frames.
+//! An election port connection that sends and receives frames.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -20,10 +20,10 @@ const KEPT_BYTES: usize = 64 << 10;
 /// A connection on which the initial message has already been sent or received.
 pub(super) struct Link {
     transport: Transport,
-    /// Address of the other end.
+    /// The peer's address.
     pub(super) address: SocketAddr,
     incoming: Vec<u8>,
-    /// The frame that is being sent; empty if there is none.
+    /// The frame currently being sent; empty if there is none.
     outgoing: Vec<u8>,
     written: usize,
 }
@@ -92,7 +92,7 @@ impl Link {
     /// yet.
     ///
     /// # Errors
-    /// If the length of the frame is invalid.
+    /// If the frame length is invalid.
     pub(super) fn take_frame<T>(&mut self, take: impl FnOnce(&[u8]) -> T) -> Result<Option<T>, DecodeError> {
         let Some((payload, taken)) = election_frame(&self.incoming)? else {
             return Ok(None);

@@ -1,5 +1,5 @@
-//! Accepts connections on the election port, identifies the servers that open them, and passes each connection to the
-//! task of the peer.
+//! Accepts connections on the election port, identifies the connecting server, and hands each connection to that peer's
+//! task.
 
 use std::collections::VecDeque;
 use std::io;
@@ -94,7 +94,7 @@ impl Silent {
     }
 }
 
-/// Reason why a connection is refused.
+/// Why a connection was refused.
 #[derive(Debug, Error)]
 enum Refusal {
     #[error("no initial message within {0} ms")]
@@ -151,7 +151,7 @@ impl Refusal {
     }
 }
 
-/// Reads the initial message of a new connection, then closes the connection or passes it to the task of the peer.
+/// Reads a new connection's initial message, then either closes the connection or hands it to the peer's task.
 async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stopping: watch::Receiver<bool>) {
     let _guard = PanicGuard(port.clone());
     let timeout_ms = port.config.initial_message_timeout_ms;

@@ -1,4 +1,4 @@
-//! The input for the task of a peer.
+//! Input for a peer's task.
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -15,8 +15,8 @@ pub(super) enum Arrival {
     CallBack(Vec<HostPort>),
 }
 
-/// Input for the task of a peer: at most one frame to send, and at most one [`Arrival`]. A newer frame or arrival
-/// replaces the older one.
+/// Input for a peer's task: at most one outgoing frame and at most one [`Arrival`]. A newer frame or arrival replaces
+/// the older one.
 #[derive(Default)]
 pub(super) struct Mailbox {
     slots: Mutex<Slots>,
@@ -50,7 +50,7 @@ impl Mailbox {
         self.changed.notify_one();
     }
 
-    /// Waits for new input or a call of [`Mailbox::wake`].
+    /// Waits for new input or a call to [`Mailbox::wake`].
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -76,7 +76,7 @@ impl Mailbox {
         slots.frame.is_some() && slots.is_frame_new
     }
 
-    /// Records the start of an attempt to connect.
+    /// Records the start of a connection attempt.
     pub(super) fn begin_attempt(&self) {
         self.slots.lock().is_frame_new = false;
     }
@@ -89,7 +89,7 @@ impl Mailbox {
             .take_if(|arrival| matches!(arrival, Arrival::CallBack(_)));
     }
 
-    /// Waits until the mailbox contains a connection, and takes it out. Leaves all other input in the mailbox.
+    /// Waits for a connection to arrive in the mailbox and takes it, leaving any other input in place.
     pub(super) async fn connection(&self) -> Box<Link> {
         loop {
             let taken = self

@@ -48,15 +48,15 @@ use super::listening;
 use crate::links::election_event::EventSink;
 use crate::links::names::Place;
 
-/// Pause between attempts to open the port. Source: `QuorumCnxManager.Listener`.
+/// Delay between attempts to bind the port. Source: `QuorumCnxManager.Listener`.
 const BIND_PAUSE: Duration = Duration::from_secs(1);
-/// Initial and maximum pause between attempts to open the port on a new address. The pause doubles with each attempt.
+/// Initial and maximum delay between attempts to bind the port to a new address. The delay doubles with each attempt.
 const MOVE_PAUSE: Duration = Duration::from_millis(50);
 const MOVE_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Timeout for resolving this server's new host name after an address change. The lookup is retried on timeout.
 const LOOK_UP: Duration = Duration::from_secs(12);
 
-/// The election port of a server. It stays open until it is stopped or dropped.
+/// A server's election port. It stays open until stopped or dropped.
 pub(crate) struct ElectionPort {
     inner: Arc<Inner>,
 }
@@ -200,7 +200,7 @@ impl Drop for ElectionPort {
     }
 }
 
-/// Encodes the initial message, with which this server identifies itself on a new connection.
+/// Encodes the initial message that identifies this server on a new connection.
 fn initial_message(config: &ElectionPortConfig, addresses: &[HostPort]) -> io::Result<Vec<u8>> {
     let invalid = |message| io::Error::new(io::ErrorKind::InvalidInput, message);
     if addresses.is_empty() {
@@ -213,7 +213,7 @@ fn initial_message(config: &ElectionPortConfig, addresses: &[HostPort]) -> io::R
         addresses: addresses.to_vec(),
     }
     .encode(&mut bytes);
-    /// Size of the fields before the addresses: the version, the sid, and the length of the addresses.
+    /// Size of the header that precedes the addresses: version, sid and address list length.
     const HEAD_BYTES: usize = 20;
     if bytes.len() > HEAD_BYTES + INITIAL_ADDRESS_BYTES_MAX {
         return Err(invalid("the election addresses do not fit in an initial message"));
@@ -242,8 +242,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Opens the port on these addresses. Tries again until the port is open on all of them, or until the addresses
-    /// change again.
+    /// Opens the port on the given addresses, retrying until all of them are bound or the addresses change again.
     async fn follow(self: &Arc<Self>, addresses: &[HostPort], initial_message: Arc<[u8]>) {
         let places = self.config.places(addresses);
         let mut pause = MOVE_PAUSE;

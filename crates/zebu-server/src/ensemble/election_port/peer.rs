@@ -30,11 +30,11 @@ pub(super) const UNHANDLED_MAX: usize = 8;
 const MALFORMED_MAX: u32 = 8;
 /// Minimum time between connection attempts, even if an event such as a new vote calls for an immediate attempt.
 const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
-/// Pause after the first failed attempt to connect. The pause doubles with each further failure.
+/// Delay after the first failed connection attempt. It doubles with each further failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// Maximum pause after a failure.
+/// Maximum retry delay after a failure.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Time limit for a larger peer to call back.
+/// How long to wait for a peer with a larger sid to call back.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before reconnecting after a peer with a larger sid closes the connection. Such a peer usually calls
 /// back immediately. If this server connected at the same time, the peer would drop its own new connection, and the
@@ -49,7 +49,7 @@ const WORTHWHILE: Duration = Duration::from_secs(1);
 const MISSING_AFTER: Duration = Duration::from_secs(30);
 
 impl Inner {
-    /// Starts the task of a peer.
+    /// Starts the task for a peer.
     pub(super) fn add_peer(self: &Arc<Self>, sid: Sid, stopping: watch::Receiver<bool>) -> Arc<Mailbox> {
         let mailbox = Arc::new(Mailbox::default());
         let task = PeerTask::new(self.clone(), sid, mailbox.clone());
@@ -72,7 +72,7 @@ impl Inner {
     }
 }
 
-/// The task of one peer.
+/// The task that handles one peer.
 pub(super) struct PeerTask {
     port: Arc<Inner>,
     sid: Sid,
@@ -88,9 +88,9 @@ pub(super) struct PeerTask {
     is_called_until: Option<Instant>,
     /// Until this time, the server waits for a peer with a larger sid to connect first: see [`CALL_BACK_GRACE`].
     is_calling_back_until: Option<Instant>,
-    /// Start of the latest attempt to connect.
+    /// When the latest connection attempt started.
     dialled_at: Option<Instant>,
-    /// Time of the next attempt to connect. An event such as a new vote may cause an earlier attempt.
+    /// When the next connection attempt is due. An event such as a new vote may trigger it sooner.
     retry_at: Instant,
     /// Number of consecutive failed connections. A connection that was closed too soon also counts as failed: see
     /// [`WORTHWHILE`].
@@ -99,7 +99,7 @@ pub(super) struct PeerTask {
     away_since: Option<Instant>,
 }
 
-/// Next step of a peer's task.
+/// What a peer's task does next.
 enum Step {
     /// Wait until there is a reason to connect.
     Rest,
@@ -110,13 +110,13 @@ enum Step {
     End,
 }
 
-/// Reason why a connection has ended.
+/// Why a connection ended.
 enum Ended {
     /// A new arrival replaces the connection.
     Arrival(Arrival),
-    /// The connection has failed, or the peer has closed it.
+    /// The connection failed or was closed by the peer.
     Gone(std::io::Error),
-    /// The peer sends malformed data.
+    /// The peer sent malformed data.
     Garbled(String),
 }
 
@@ -139,8 +139,7 @@ impl PeerTask {
         }
     }
 
-    /// Runs until the port stops. If the peer is not a member of the ensemble, stops as soon as the peer has
-    /// disconnected.
+    /// Runs until the port stops or, if the peer is not an ensemble member, until the peer disconnects.
     pub(super) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
         let _guard = PanicGuard(self.port.clone());
         tokio::select! {
@@ -384,7 +383,7 @@ impl PeerTask {
                 self.call_back = Some(addresses);
                 return Step::Rest;
             }
-            // Log only a debug message: if the server stays unreachable, the next attempt to connect fails and is
+            // Log at debug level only: if the server stays unreachable, the next connection attempt will fail and be
             // reported.
             Ended::Gone(error) => {
                 tracing::debug!(sid = %self.sid, peer = %address, %error, "a connection on the election port has ended");

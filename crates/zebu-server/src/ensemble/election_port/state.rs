@@ -1,4 +1,4 @@
-//! The configuration of an election port, and the state that all its tasks share.
+//! Election port configuration, and the state shared by all of the port's tasks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,16 +19,16 @@ use crate::ensemble::protection::Protection;
 use crate::links::election_event::{ElectionEvent, EventSink};
 use crate::links::names::Names;
 
-/// Configuration of an election port.
+/// Election port configuration.
 #[derive(Clone)]
 pub(crate) struct ElectionPortConfig {
-    /// Resolves the host names of servers.
+    /// Resolves server host names.
     pub(crate) names: Arc<Names>,
     /// Encrypts and authenticates connections.
     pub(crate) protection: Arc<Protection>,
     /// This server's sid.
     pub(crate) sid: Sid,
-    /// Election addresses of this server. The port listens on these addresses, and the initial message contains them.
+    /// This server's election addresses. The port listens on them and announces them in the initial message.
     pub(crate) addresses: Vec<HostPort>,
     /// Whether to listen on all interfaces instead of `addresses` (`quorumListenOnAllIPs`).
     pub(crate) listen_on_all_ips: bool,
@@ -37,9 +37,9 @@ pub(crate) struct ElectionPortConfig {
     /// Format of the initial message: [`ConnectionVersion::V2`] with `multiAddress.enabled`, otherwise
     /// [`ConnectionVersion::V1`].
     pub(crate) version: ConnectionVersion,
-    /// Time limit for connecting to one address, in milliseconds (`zookeeper.cnxTimeout`).
+    /// Connect timeout per address, in milliseconds (`zookeeper.cnxTimeout`).
     pub(crate) connect_timeout_ms: u64,
-    /// Time limit for the initial message on an accepted connection, in milliseconds (`quorumCnxnTimeoutMs`, or
+    /// Timeout for receiving the initial message on an accepted connection, in milliseconds (`quorumCnxnTimeoutMs`, or
     /// `syncLimit` ticks).
     pub(crate) initial_message_timeout_ms: u64,
     /// Whether TCP keepalive is enabled (`zookeeper.tcpKeepAlive`).
@@ -50,7 +50,7 @@ pub(crate) struct ElectionPortConfig {
 }
 
 impl ElectionPortConfig {
-    /// Converts the configured addresses of this server to the addresses on which to listen.
+    /// Maps this server's configured addresses to the addresses to listen on.
     pub(super) fn places(&self, addresses: &[HostPort]) -> Vec<HostPort> {
         let place = |address: &HostPort| match self.listen_on_all_ips {
             true => HostPort::new("0.0.0.0", address.port),
@@ -79,7 +79,7 @@ pub(super) struct Peers {
     pub(super) mailboxes: BTreeMap<Sid, Arc<Mailbox>>,
     /// Election addresses of the other members.
     pub(super) addresses: BTreeMap<Sid, Vec<HostPort>>,
-    /// Sid for the next observer that has none.
+    /// The sid to assign to the next observer that connects without one.
     pub(super) next_observer: Sid,
 }
 
@@ -91,7 +91,7 @@ pub(super) struct Own {
     pub(super) open: Vec<Open>,
 }
 
-/// A socket on which the port listens. Dropping this value closes the socket.
+/// A listening socket, which is closed on drop.
 pub(super) struct Open {
     /// The address as requested.
     pub(super) address: SocketAddr,
@@ -115,7 +115,7 @@ impl Inner {
         Duration::from_millis(self.config.connect_timeout_ms)
     }
 
-    /// Returns the election addresses of a member. The result is empty if the server is not a member.
+    /// Returns a member's election addresses, or an empty list if the server is not a member.
     pub(super) fn configured_addresses(&self, sid: Sid) -> Vec<HostPort> {
         self.peers.lock().addresses.get(&sid).cloned().unwrap_or_default()
     }
@@ -127,8 +127,7 @@ impl Inner {
         addresses.map(|address| address.host.clone()).collect()
     }
 
-    /// Removes the mailbox of a server that is not a member, unless the server has just connected again. Returns
-    /// whether the server's task must stop.
+    /// Removes a non-member's mailbox, unless that server has just reconnected. Returns whether its task must stop.
     pub(super) fn retire(&self, sid: Sid) -> bool {
         let mut peers = self.peers.lock();
         let is_known = peers.addresses.contains_key(&sid);

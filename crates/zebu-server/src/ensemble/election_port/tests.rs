@@ -1,4 +1,4 @@
-//! Tests of election ports: how they communicate with each other, and how they treat programs that are not servers.
+//! Election port tests: how ports talk to each other, and how they handle programs that are not servers.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
@@ -52,7 +52,7 @@ fn frame(round: i64) -> Vec<u8> {
     .to_frame()
 }
 
-/// The servers of a test, with their addresses.
+/// The servers in a test and their addresses.
 struct Plan {
     listeners: Vec<Option<TcpListener>>,
     addresses: Vec<SocketAddr>,
@@ -157,7 +157,7 @@ impl Server {
         patient("an event", self.events.recv()).await.unwrap()
     }
 
-    /// Waits for the next notification from the server `sid`, and returns its election round. Ignores all other events.
+    /// Waits for the next notification from server `sid` and returns its election round. Ignores all other events.
     async fn round_from(&mut self, sid: i64) -> i64 {
         loop {
             if let ElectionEvent::Notified { from, notification } = self.event().await
@@ -169,7 +169,7 @@ impl Server {
         }
     }
 
-    /// Waits until the server `sid` has sent a notification with this election round. Ignores all other events.
+    /// Waits for a notification from server `sid` with the given election round. Ignores all other events.
     async fn hears(&mut self, sid: i64, round: i64) {
         while self.round_from(sid).await != round {}
     }
@@ -366,8 +366,8 @@ async fn of_what_could_not_be_sent_only_the_latest_is_sent() {
     server.becomes(true, 1).await;
 }
 
-/// Tests the election port of a server with the lower sid. The test simulates the server with the larger sid, and
-/// behaves like Java ZooKeeper.
+/// Tests the election port on the server with the lower sid. The test plays the server with the larger sid, mimicking
+/// Java ZooKeeper.
 #[tokio::test]
 async fn a_larger_server_is_called_and_calls_back() {
     let mut plan = Plan::new(2);
@@ -405,7 +405,7 @@ async fn a_larger_server_is_called_and_calls_back() {
     assert!(bytes.is_empty() || bytes == whole, "{bytes:?}");
 }
 
-/// Tests the election port of a server with the larger sid. The test simulates the server with the lower sid.
+/// Tests the election port on the server with the larger sid. The test plays the server with the lower sid.
 #[tokio::test]
 async fn a_lower_server_that_calls_is_called_back() {
     let mut plan = Plan::new(2);
@@ -676,7 +676,7 @@ async fn no_more_is_read_from_a_server_than_is_handled() {
             held.push(notification);
         }
     }
-    // The server stops reading from the first peer, and still receives notifications from other peers.
+    // The server stops reading from the first peer but still receives notifications from other peers.
     other.port.send(Sid(1), frame(7));
     loop {
         if let ElectionEvent::Notified { from, .. } = server.event().await {

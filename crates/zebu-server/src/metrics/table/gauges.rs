@@ -1,4 +1,4 @@
-//! Values that describe the current state.
+//! Gauges: metrics that describe the current state.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,4 @@
-//! The table of all metrics. Their names, and their order within each group, are those of Java ZooKeeper 3.9.5.
+//! The table of all metrics. Names, and the order within each group, match Java ZooKeeper 3.9.5.
 //!
 //! Java ZooKeeper has more processing stages than zebu, because each request passes through several threads and queues.
 //! Where zebu has an equivalent stage, the row reports that stage's timings. Otherwise, the row exists only for
@@ -15,7 +15,7 @@ mod gauges;
 mod own;
 mod summaries;
 
-/// All metrics of Java ZooKeeper 3.9.5, in the same order.
+/// All Java ZooKeeper 3.9.5 metrics, in their original order.
 pub(super) static JAVA: [&[Metric]; 5] = [
     gauges::ROWS,
     counters::ROWS,
@@ -32,14 +32,14 @@ pub(super) fn rows() -> impl Iterator<Item = &'static Metric> {
     JAVA.iter().chain(&OTHERS).copied().flatten()
 }
 
-/// A row of the table.
+/// A row in the metrics table.
 pub(super) struct Metric {
-    /// Name in the exposition for Prometheus.
+    /// The metric's name on the Prometheus page.
     pub(super) name: &'static str,
     pub(super) unit: Unit,
-    /// The servers that report the value.
+    /// Which servers report this metric.
     pub(super) servers: Servers,
-    /// Meaning in zebu, in one line.
+    /// One-line description of what the metric means in zebu.
     pub(super) meaning: &'static str,
     pub(super) source: Source,
     /// Whether the value is always 0, because zebu has no equivalent of what the metric measures. `meaning` then
@@ -47,27 +47,27 @@ pub(super) struct Metric {
     pub(super) is_unused: bool,
 }
 
-/// Unit of a value.
+/// A metric's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
-    /// A number of things.
+    /// A plain count.
     Count,
     Ms,
     Us,
     Seconds,
     Bytes,
-    /// A number between 0 and 1.
+    /// A fraction between 0 and 1.
     Share,
 }
 
-/// The servers that report a value.
+/// Which servers report a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Servers {
     All,
-    /// Members of an ensemble.
+    /// Ensemble members.
     Members,
     Leader,
-    /// The leader, and followers to which observers can connect (`observerMasterPort`).
+    /// The leader, and followers that accept observer connections (`observerMasterPort`).
     Masters,
 }
 
@@ -78,7 +78,7 @@ pub(super) enum Number {
     Decimal(f64),
 }
 
-/// How to read a metric from the state of the server. Labels are names of top-level nodes, or server ids.
+/// How to read a metric from the server's state. Labels are top-level node names or server ids.
 pub(super) enum Source {
     /// The current state; `None` if it is unknown.
     Gauge(fn(&View<'_>) -> Option<Number>),
@@ -86,12 +86,11 @@ pub(super) enum Source {
     /// A number that only increases until `srst` resets it.
     Counter(fn(&View<'_>) -> u64),
     CounterBy(fn(&View<'_>) -> Vec<(String, Number)>),
-    /// Number, sum and average of measured values.
+    /// Count, sum and average of the measured values.
     Summary(fn(&View<'_>) -> Figures),
-    /// The same with quantiles.
+    /// A summary that also has quantiles.
     Detailed(fn(&View<'_>) -> Figures),
-    /// A histogram: for each of several limits, the number of values below it. Only the page for Prometheus contains
-    /// histograms.
+    /// A histogram: the number of values below each of several bounds. Histograms appear only on the Prometheus page.
     Histogram(fn(&View<'_>) -> Histogram),
     SummaryBy(fn(&View<'_>) -> Vec<(String, Figures)>),
     DetailedBy(fn(&View<'_>) -> Vec<(String, Figures)>),

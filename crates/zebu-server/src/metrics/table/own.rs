@@ -1,4 +1,4 @@
-//! Values that Java ZooKeeper 3.9 does not have.
+//! Metrics that Java ZooKeeper 3.9 does not have.
 
 use std::time::SystemTime;
 
@@ -79,7 +79,7 @@ pub(super) static OTHER_RELEASES: &[Metric] = &[
     op!("op_count_who_am_i", WhoAmI, "`whoAmI`"),
 ];
 
-/// Values that only zebu has.
+/// Metrics specific to zebu.
 pub(super) static ZEBU: &[Metric] = &[
     gauge(
         "certificate_seconds_left",

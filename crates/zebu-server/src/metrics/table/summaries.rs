@@ -1,4 +1,4 @@
-//! Measured values: times, sizes and numbers.
+//! Summaries of measured times, sizes and counts.
 
 use super::Unit::{Bytes, Count, Ms};
 use super::{Metric, Source, detailed, no_detailed, no_summary, row, summary};

@@ -1,8 +1,8 @@
-//! Tests of election ports whose addresses change, or are in use.
+//! Tests for election ports whose addresses change or are already in use.
 
 use super::*;
 
-/// Returns three different loopback addresses, each with a port that is free.
+/// Returns three distinct loopback addresses, each with a free port.
 fn places() -> [HostPort; 3] {
     [own_ip(), own_ip(), own_ip()].map(|ip| {
         let free = TcpListener::bind((ip, 0)).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of election ports that use SASL.
+//! Tests for election ports that use SASL.
 
 use super::*;
 use crate::ensemble::protection_tests::sasl;
