@@ -196,8 +196,8 @@ impl Draft {
     /// Computes values that depend on several settings, and corrects values in the same way as Java ZooKeeper.
     fn finish_derived(&mut self, settings: &Settings) {
         let limits = &mut self.config.limits;
-        // `jute.maxbuffer.extrasize` is by default equal to `jute.maxbuffer`, and never below 1024. Older releases
-        // always used 1024. Source: BinaryInputArchive.
+        // `jute.maxbuffer.extrasize` defaults to `jute.maxbuffer` and is never below 1024. Older releases always used a
+        // fixed 1024. Source: BinaryInputArchive.
         limits.jute_extra_bytes = self.jute_extra_bytes.unwrap_or(limits.jute_max_buffer_bytes).max(1024);
         let storage = &mut self.config.storage;
         let flush_delay_ms = storage.flush_delay_ms.map_or(0, std::num::NonZeroU64::get);
