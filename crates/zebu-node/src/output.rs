@@ -1,4 +1,4 @@
-//! Outgoing bytes of a connection.
+//! A connection's output buffer.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -36,10 +36,10 @@ pub struct Mark {
 pub enum Chunk {
     /// Bytes that were copied.
     Owned(Vec<u8>),
-    /// The data of a node.
+    /// A node's data.
     Shared(Value),
-    /// A value that is not part of the tree, such as a part of a long list of children. Its bytes count as copied, even
-    /// if several replies share them.
+    /// A value that is not part of the tree, such as a portion of a long child list. Its bytes count as copied, even if
+    /// several replies share them.
     Counted(Value),
 }
 
@@ -128,7 +128,7 @@ impl Rope {
         self.chunks.push_back(Chunk::Owned(bytes));
     }
 
-    /// Frees unused capacity. Call this function if the bytes cannot be sent yet.
+    /// Frees unused capacity. Call this if the bytes cannot be sent yet.
     pub fn shrink(&mut self) {
         if is_mostly_room(&self.tail, 0) {
             self.tail.shrink_to_fit();
@@ -179,8 +179,8 @@ impl Rope {
         }
     }
 
-    /// Removes the bytes that were appended after `mark`. Call this function only if no chunk has been removed from the
-    /// front since `mark` was created.
+    /// Removes the bytes appended after `mark`. Only valid if no chunk has been removed from the front since `mark` was
+    /// created.
     pub fn rollback(&mut self, mark: &Mark) {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
@@ -197,7 +197,7 @@ impl Rope {
             };
         }
         self.tail.truncate(mark.tail);
-        // Free the memory of the removed bytes.
+        // Free the memory that held the removed bytes.
         self.tail.shrink_to_fit();
     }
 

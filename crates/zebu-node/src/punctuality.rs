@@ -1,5 +1,5 @@
-//! Prevents false timeouts after a pause of this process. After a pause, clients and other servers seem silent although
-//! their messages are waiting in the sockets.
+//! Prevents spurious timeouts after this process has been paused. Clients and other servers then appear to have gone
+//! silent, even though their messages are waiting in the sockets.
 
 use zebu_proto::Millis;
 

@@ -22,7 +22,7 @@ use crate::watch::{WatchMode, WatchTable, event_frame};
 pub struct Replica {
     pub(crate) tree: Tree,
     is_serving: bool,
-    /// On a leader, the first zxid of its epoch; 0 on any other server.
+    /// On a leader, its epoch's first zxid; 0 on any other server.
     led_from: AtomicI64,
 }
 
@@ -43,7 +43,7 @@ pub struct Reader<'a, C> {
     pub ids: &'a [Id],
 }
 
-/// The state of the connection after a request.
+/// What happens to the connection after a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum After {
     /// The connection stays open.
@@ -58,8 +58,8 @@ pub enum After {
 /// although by default its own clients reject replies above the maximum frame length.
 const MULTI_READ_FACTOR: usize = 4;
 
-/// Maximum length of the reply to a multiRead. This is much less than the maximum length of a frame (`i32::MAX`), to
-/// leave room for the last element.
+/// Maximum length of a multiRead reply. This is well below the maximum frame length (`i32::MAX`), to leave room for the
+/// last element.
 const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
 /// Maximum number of watches re-registered per call. Writers are blocked during the call, but this many watches take
@@ -78,7 +78,7 @@ pub struct WatchesResumed {
 }
 
 impl WatchesResumed {
-    /// Adds the events of another call.
+    /// Adds the event totals from another call.
     pub const fn add(&mut self, other: Self) {
         self.events += other.events;
         self.event_bytes += other.event_bytes;
@@ -146,9 +146,9 @@ impl Replica {
 
     /// Answers a request that is not a write. Appends the reply to `out`, after the events that must precede it.
     ///
-    /// The caller must hold its reference to this state until it has queued `out`, and must queue `out` before any
-    /// later output to the connection. Otherwise, the zxid in the header, the data and the registered watch might
-    /// reflect different states.
+    /// The caller must keep the replica borrowed until it has queued `out`, and must queue `out` before any later
+    /// output for the connection. Otherwise, the zxid in the header, the data and the registered watch might reflect
+    /// different states.
     pub fn read<C: Connection>(
         &self,
         watches: &impl WatchAccess<C>,
@@ -209,8 +209,8 @@ impl Replica {
         node.children().try_fold(0, |bytes, name| add(bytes, 4 + name.len()))
     }
 
-    /// If a request lists the children of a node that has too many for one call, returns that node. Pass such requests
-    /// to [`Replica::read_long_list`].
+    /// If the request lists a node's children and there are too many to read in one call, returns that node. Pass such
+    /// requests to [`Replica::read_long_list`].
     #[must_use]
     pub fn long_list(&self, op: i32, body: &[u8]) -> Option<String> {
         let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::GetChildren | OpCode::GetChildren2))?;
@@ -366,7 +366,7 @@ impl Replica {
             }
             // Without SASL, Java ZooKeeper reports success and sends no token. The client then continues without SASL.
             Request::Sasl { .. } => out.reply(ReplyHeader::ok(xid, Zxid::ZERO), |out| out.buffer(None)),
-            // `read` answers `SetWatches`.
+            // `SetWatches` is handled by `read`.
             Request::SetWatches(_)
             | Request::Auth { .. }
             | Request::Create(_)

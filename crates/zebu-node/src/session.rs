@@ -43,7 +43,7 @@ impl SessionHandle {
         !self.is_closing.load(Ordering::Relaxed)
     }
 
-    /// Returns the time at which the client was last active.
+    /// Returns the time of the client's last activity.
     #[must_use]
     pub fn touched(&self) -> Millis {
         Millis(self.touched_ms.load(Ordering::Relaxed))
@@ -55,8 +55,8 @@ impl SessionHandle {
         self.is_closing.load(Ordering::Relaxed)
     }
 
-    /// Returns the time at which the session expires unless the client becomes active again. The session is closed at
-    /// the end of the bucket that contains this time.
+    /// Returns the time at which the session will expire if the client stays idle. The session is closed at the end of
+    /// the expiry bucket containing this time.
     #[must_use]
     pub fn deadline(&self) -> Millis {
         Millis(self.touched_ms.load(Ordering::Relaxed)).plus(self.timeout_ms())
@@ -90,7 +90,7 @@ struct Tracked {
 }
 
 impl SessionTracker {
-    /// Creates a tracker without sessions. Each bucket covers `tick_ms` milliseconds.
+    /// Creates an empty tracker. Each expiry bucket covers `tick_ms` milliseconds.
     #[must_use]
     pub fn new(tick_ms: u64) -> Self {
         Self {
@@ -226,8 +226,8 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the server kept serving clients for `ms` milliseconds since the last call to
-    /// [`SessionTracker::next_expired`], without checking sessions. This time does not count as a server stall.
+    /// Records that the server has spent `ms` milliseconds serving clients, without checking for expiry, since the last
+    /// call to [`SessionTracker::next_expired`]. This time does not count as a server stall.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }
@@ -320,8 +320,7 @@ mod tests {
         assert_eq!(expire(&mut tracker, Millis(64_000)), [A]);
     }
 
-    /// Regression test: while clients were writing to a server with a slow disk, no sessions expired, not even idle
-    /// ones.
+    /// Regression test: while clients were writing to a server with a slow disk, even idle sessions never expired.
     #[test]
     fn time_in_which_only_the_check_was_held_up_counts() {
         let mut tracker = SessionTracker::new(2000);

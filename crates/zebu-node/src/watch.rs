@@ -57,10 +57,10 @@ const PERSISTENT: Modes = WatchMode::Persistent.bit();
 const RECURSIVE: Modes = WatchMode::Recursive.bit();
 const ALL: Modes = STANDARD | PERSISTENT | RECURSIVE;
 
-/// The three watch lists of each path. They are kept separate so that an event only scans the watches it can trigger.
+/// Each path's three watch lists. They are kept separate so that an event only scans the watches it can trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
-    /// Data watches that are not recursive.
+    /// Non-recursive data watches.
     Data,
     Child,
     /// Recursive watches. Clients and statistics treat them as data watches.
@@ -73,7 +73,7 @@ const LISTS: [List; 3] = [List::Data, List::Child, List::Recursive];
 /// this.
 const REMOVED_AT_ONCE: usize = 16;
 
-/// All watches of a server.
+/// All of a server's watches.
 pub struct WatchTable<C> {
     paths: Table<Path>,
     watches: Table<Watch>,
@@ -81,7 +81,7 @@ pub struct WatchTable<C> {
     /// Closed connections that still have watches in the tables. They receive no notifications.
     ended: Vec<u32>,
     hash: FixedState,
-    /// Random odd factor for the hashes of watches.
+    /// Random odd multiplier used to hash watches.
     spread: u32,
     /// Connections to notify of the current change. The buffer is reused across changes to save allocations.
     notified: Vec<u32>,
@@ -96,7 +96,7 @@ pub struct WatchTable<C> {
 /// A connection with watches.
 struct Watching<C> {
     conn: C,
-    /// First entry in the connection's list of watches.
+    /// Head of the connection's watch list.
     first: u32,
     /// Number of paths with a data watch.
     data_watches: usize,
@@ -116,7 +116,7 @@ struct Path {
 struct Watch {
     path: u32,
     conn: u32,
-    /// Hash of path, connection and list.
+    /// Hash of the path, connection and list.
     hash: u32,
     of_path: Links,
     of_conn: Links,
@@ -124,7 +124,7 @@ struct Watch {
     modes: Modes,
 }
 
-/// The neighbours of a watch in a linked list.
+/// A watch's neighbours in a linked list.
 #[derive(Clone, Copy)]
 struct Links {
     previous: u32,
@@ -159,7 +159,7 @@ const fn low(hash: u64) -> u32 {
     u32::from_le_bytes([a, b, c, d])
 }
 
-/// Statistics about the data watches, as reported by the four-letter command `wchs`.
+/// Data watch statistics, as reported by the `wchs` four-letter command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchTotals {
     /// Number of connections with watches.
@@ -295,7 +295,7 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Registers a watch for a node's data, or for its creation if it does not exist.
+    /// Registers a watch on a node's data, or on its creation if it does not exist.
     pub fn add_data(&mut self, conn: &C, path: &str, mode: WatchMode) {
         let list = match mode {
             WatchMode::Standard | WatchMode::Persistent => List::Data,
@@ -304,7 +304,7 @@ impl<C: Connection> WatchTable<C> {
         self.add(conn, path, list, mode.bit());
     }
 
-    /// Registers a watch for a node's list of children.
+    /// Registers a watch on a node's children.
     pub fn add_child(&mut self, conn: &C, path: &str, mode: WatchMode) {
         self.add(conn, path, List::Child, mode.bit());
     }
@@ -360,7 +360,7 @@ impl<C: Connection> WatchTable<C> {
         self.watches.find(self.hash_of_watch(path, conn, list), is_it)
     }
 
-    /// Adds a watch to the lists of its path and its connection.
+    /// Adds a watch to its path's list and its connection's list.
     fn link(&mut self, path: u32, conn: u32, list: List, modes: Modes) {
         self.count(path, conn, list, true);
         let hash = self.hash_of_watch(path, conn, list);
@@ -525,8 +525,8 @@ impl<C: Connection> WatchTable<C> {
         self.remove_ended(REMOVED_AT_ONCE, &mut Removed::new());
     }
 
-    /// Removes watches of closed connections and moves the released memory to `swept`. Returns whether any such watches
-    /// remain.
+    /// Removes watches left by closed connections and moves the released memory to `swept`. Returns whether any such
+    /// watches remain.
     ///
     /// This function neither allocates nor frees memory, because the allocator can take tens of milliseconds to return
     /// memory to the operating system, and other threads would be waiting for the table.
@@ -542,8 +542,8 @@ impl<C: Connection> WatchTable<C> {
         has_more
     }
 
-    /// Removes up to `count` watches of closed connections. Moves records that are no longer needed to `removed`.
-    /// Returns whether any such watches are left.
+    /// Removes up to `count` watches left by closed connections. Moves records that are no longer needed to `removed`.
+    /// Returns whether any such watches remain.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
         // Start with the most recently closed connection, so that one with few watches is not held up by one with many.
         let mut left = count;
@@ -696,7 +696,7 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Statistics of the data watches.
+    /// Returns the data watch statistics.
     #[must_use]
     pub const fn totals(&self) -> WatchTotals {
         self.totals
@@ -708,7 +708,7 @@ impl<C: Connection> WatchTable<C> {
         &self.fired
     }
 
-    /// Sets the counters of [`WatchTable::fired`] to zero.
+    /// Resets the [`WatchTable::fired`] counters to zero.
     pub fn reset_fired(&mut self) {
         self.fired = WatchesFired::default();
     }

@@ -1,4 +1,4 @@
-//! Tests of the crate through its public interface.
+//! Tests for the crate's public interface.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod golden;

@@ -2,9 +2,9 @@
 //! they have received the history.
 //!
 //! `cargo run --release -p zebu-proto --example observers -- ADDRESS COUNT STALLED AFTER`: ADDRESS is the leader's
-//! quorum port, or the `observerMasterPort` of a follower. COUNT is the number of observers, and STALLED is how many of
-//! them stop reading. AFTER is the last zxid that all observers already have, as printed by `srvr`; with `0x0`, they
-//! receive the whole tree. Prints a line whenever an observer catches up.
+//! quorum port, or a follower's `observerMasterPort`. COUNT is the number of observers, and STALLED is how many of them
+//! stop reading. AFTER is the last zxid that all observers already have, as printed by `srvr`; with `0x0`, they receive
+//! the whole tree. Prints a line whenever an observer catches up.
 
 use std::error::Error;
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use zebu_proto::{Epoch, Sid, Zxid};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// First server id of the simulated observers. It is higher than the ids of all real servers in a test.
+/// Server id of the first simulated observer. Higher than any real server's id in a test.
 const FIRST_SID: i64 = 1001;
 const PACKET_BYTES_MAX: usize = 64 << 20;
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);

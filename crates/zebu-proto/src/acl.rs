@@ -57,7 +57,7 @@ impl Id {
     }
 }
 
-/// One entry of an ACL.
+/// An ACL entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Acl {
     /// The granted permissions.
@@ -138,7 +138,7 @@ impl AclList {
         }
     }
 
-    /// Appends the vector of entries.
+    /// Appends the entries as a jute vector.
     pub fn encode(&self, out: &mut impl Write) {
         match &self.0 {
             Entries::Open => out.put(OPEN_BYTES),
@@ -172,7 +172,7 @@ impl AclList {
         for _ in 0..count {
             let perms = Perms(reader.int("perms")?);
             let scheme = reader.required_string("scheme")?.into_owned();
-            // Accept a null id, because the client library kazoo sends one with the scheme `auth`.
+            // Accept a null id, because the kazoo client library sends one with the `auth` scheme.
             let id = reader.string("id")?.unwrap_or_default().into_owned();
             entries.push(Acl {
                 perms,
@@ -194,7 +194,7 @@ pub enum RequestedAcl {
 }
 
 impl RequestedAcl {
-    /// Reads the ACL of a request.
+    /// Reads a request's ACL.
     ///
     /// # Errors
     /// If the record ends early or a length is out of range.

@@ -1,4 +1,4 @@
-//! Result codes of requests.
+//! Request result codes.
 
 use core::fmt;
 
@@ -44,7 +44,7 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    /// The code's number on the wire.
+    /// The numeric value sent on the wire.
     #[must_use]
     pub const fn code(self) -> i32 {
         self as i32

@@ -7,7 +7,7 @@ use core::fmt;
 pub struct Zxid(pub i64);
 
 impl Zxid {
-    /// The zxid of a state without transactions.
+    /// The zxid before any transaction has been applied.
     pub const ZERO: Self = Self(0);
 
     /// The first zxid of `epoch`, with counter 0. No transaction has this zxid.
@@ -48,7 +48,7 @@ impl fmt::Display for Zxid {
     }
 }
 
-/// The number of a leader's term. Epochs are never reused.
+/// A leader's term number. Epochs are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Epoch(pub u32);
 
@@ -58,7 +58,7 @@ impl fmt::Display for Epoch {
     }
 }
 
-/// A server id, as in the file `myid`.
+/// A server id, as stored in the `myid` file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Sid(pub i64);
 
@@ -88,13 +88,13 @@ impl fmt::Display for SessionId {
 pub struct Xid(pub i32);
 
 impl Xid {
-    /// Xid of watch notifications.
+    /// Xid used for watch notifications.
     pub const NOTIFICATION: Self = Self(-1);
-    /// Xid of every reply to a ping, regardless of the ping's own xid.
+    /// Xid used for every ping reply, regardless of the ping's own xid.
     pub const PING: Self = Self(-2);
 }
 
-/// A time on the server's monotonic clock, in milliseconds since an arbitrary start. Also used for durations.
+/// A time on the server's monotonic clock, in milliseconds since an arbitrary origin. Also used for durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub u64);
 

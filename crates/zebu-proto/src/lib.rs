@@ -1,11 +1,11 @@
-//! Records of ZooKeeper's protocols and files, as pure data.
+//! The records used in ZooKeeper's protocols and files, as pure data types.
 //!
 //! Everything that a ZooKeeper server reads or writes, on a socket or in a file, is a *jute* record: big-endian fields
 //! in a fixed order, without tags or padding. This crate contains the identifiers ([`Zxid`], [`SessionId`], ...), the
 //! codec ([`jute`]), the client protocol ([`client`]), the transactions ([`txn`]), the parts of a snapshot
 //! ([`snapshot`]), and the messages between servers ([`quorum`]).
 //!
-//! The crate contains no tree, uses no socket, file or clock, and builds without `std`. Start reading at
+//! The crate has no tree, does not use sockets, files or clocks, and builds without `std`. Start reading at
 //! [`jute::Reader`], [`client::Request`] and [`quorum::LeaderMessage`].
 #![no_std]
 

@@ -1,6 +1,6 @@
 //! Operation codes and create modes.
 
-/// The operation in a request, in a transaction, or in an element of a multi.
+/// The operation type of a request, a transaction or a multi element.
 ///
 /// Source: `org.apache.zookeeper.ZooDefs.OpCode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -160,7 +160,7 @@ impl CreateMode {
         })
     }
 
-    /// The flags of the mode.
+    /// The `flags` value that encodes this mode.
     #[must_use]
     pub const fn flags(self) -> i32 {
         self as i32
@@ -181,7 +181,7 @@ impl CreateMode {
         matches!(self, Self::Ephemeral | Self::EphemeralSequential)
     }
 
-    /// Whether the node has a time to live.
+    /// Whether the node has a TTL.
     #[must_use]
     pub const fn is_ttl(self) -> bool {
         matches!(self, Self::PersistentWithTtl | Self::PersistentSequentialWithTtl)

@@ -1,10 +1,10 @@
-//! Syntax of znode paths.
+//! Znode path syntax.
 //!
 //! Source: `org.apache.zookeeper.common.PathUtils`, `PrepRequestProcessor.validatePathForCreate`.
 
-/// Whether `path` is valid: absolute, without a trailing slash, without empty, `.` or `..` components, and without
-/// excluded characters. ZooKeeper excludes control characters, private-use characters, surrogates, and the Unicode
-/// block Specials. Java represents characters above U+FFFF as surrogates, so they are excluded too.
+/// Whether `path` is valid: it must be absolute, with no trailing slash, no empty, `.` or `..` components, and no
+/// forbidden characters. ZooKeeper forbids control characters, private-use characters, surrogates, and the Unicode
+/// Specials block. Java represents characters above U+FFFF as surrogates, so they are forbidden too.
 #[must_use]
 pub fn is_valid(path: &str) -> bool {
     let Some(relative) = path.strip_prefix('/') else {
@@ -75,7 +75,7 @@ pub fn event_parent(path: &str) -> &str {
 /// The empty string and `/` denote the root.
 pub fn components(path: &str) -> Option<core::str::Split<'_, char>> {
     let mut parts = path.split('/');
-    // A valid path is empty or begins with a slash, so its first component is empty.
+    // Lookups accept only paths that are empty or begin with a slash, so the first component must be empty.
     if parts.next() == Some("") { Some(parts) } else { None }
 }
 

@@ -9,12 +9,12 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A `key=value` pair, without surrounding blanks.
+/// A `key=value` pair, with surrounding whitespace trimmed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pair {
-    /// Line number on which the pair starts, counted from 1.
+    /// 1-based number of the line on which the pair starts.
     pub line: u32,
-    /// Line number on which the pair ends. A trailing backslash continues a pair on the next line.
+    /// Number of the line on which the pair ends. A trailing backslash continues a pair on the next line.
     pub last_line: u32,
     /// The text before the separator.
     pub key: String,
@@ -25,11 +25,11 @@ pub struct Pair {
 /// A `\u` that is not followed by four hexadecimal digits. No other syntax error is possible.
 #[derive(Debug, PartialEq, Eq)]
 pub struct BadEscape {
-    /// Line of the escape, counted from 1.
+    /// 1-based number of the line containing the escape.
     pub line: u32,
 }
 
-/// Decodes the bytes of a file. Also returns whether the file is in ISO 8859-1 instead of UTF-8.
+/// Decodes a file's contents. Also returns whether the encoding was ISO 8859-1 rather than UTF-8.
 #[must_use]
 pub fn decode(bytes: Vec<u8>) -> (String, bool) {
     match String::from_utf8(bytes) {
@@ -102,7 +102,7 @@ pub fn without(bytes: &[u8], is_removed: impl Fn(&str) -> bool) -> Result<Vec<u8
     Ok(kept)
 }
 
-/// Appends a pair. The value is escaped so that it reads the same in UTF-8 and ISO 8859-1.
+/// Appends a pair. The value is escaped so that it decodes identically as UTF-8 and as ISO 8859-1.
 pub fn add(bytes: &mut Vec<u8>, key: &str, value: &str) {
     if !bytes.is_empty() && !bytes.ends_with(b"\n") && !bytes.ends_with(b"\r") {
         bytes.push(b'\n');

@@ -14,7 +14,7 @@ impl Secret {
         &self.0
     }
 
-    /// Whether the text is empty.
+    /// Whether the secret is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()

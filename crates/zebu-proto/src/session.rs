@@ -13,7 +13,7 @@ const SECRET: i64 = 0xB341_5C00;
 const MULTIPLIER: u64 = 0x5_DEEC_E66D;
 const MASK: u64 = (1 << 48) - 1;
 
-/// Returns the password of a session: 16 bytes from `java.util.Random`, seeded with the session's id and a constant.
+/// Returns a session's password: 16 bytes from `java.util.Random`, seeded with the session id and a constant.
 ///
 /// Source: `org.apache.zookeeper.server.ZooKeeperServer.generatePasswd`.
 #[must_use]
@@ -27,8 +27,8 @@ pub fn password(session: SessionId) -> Password {
     password
 }
 
-/// Returns the first session id of a server that starts at `now`. The id consists of one byte for the server (see
-/// [`server_byte`]), 40 bits of milliseconds, and a 16-bit counter that starts at `salt`, a random number.
+/// Returns the first session id for a server that starts at `now`. The id consists of a one-byte server prefix (see
+/// [`server_byte`]), a 40-bit millisecond timestamp, and a 16-bit counter that starts at the random value `salt`.
 ///
 /// Java ZooKeeper uses no salt, and reads the time from its monotonic clock, which restarts at each reboot. Zebu reads
 /// the wall clock, which may be set back. Without a salt, a server that starts twice in the same millisecond would
@@ -50,8 +50,8 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 /// more. The session's ephemeral nodes would then outlive it, and Java ZooKeeper could not load some of them at all.
 /// This function therefore clears the top bit in these cases.
 ///
-/// Two servers whose ids differ by 128 can then share a top byte. Their session ids then differ only in the timestamp,
-/// just as for two runs of the same server.
+/// As a result, two servers whose ids differ by 128 can share a top byte. Their session ids then differ only in the
+/// timestamp, like those issued by one server before and after a restart.
 #[must_use]
 pub const fn server_byte(sid: Sid, rules: OwnerRules) -> u8 {
     let byte = sid.0.to_le_bytes()[0];
@@ -107,8 +107,7 @@ mod tests {
         assert_eq!(id.0.cast_unsigned() >> 56, 200);
     }
 
-    /// If a session id looked like a time to live, servers would not delete the session's ephemeral nodes when the
-    /// session ends.
+    /// If a session id looked like a TTL, servers would not delete the session's ephemeral nodes when it ended.
     #[test]
     fn a_session_id_is_never_mistaken_for_another_kind_of_owner() {
         for extended_types in [false, true] {

@@ -1,4 +1,4 @@
-//! The sections of a snapshot. The crate `zebu-store` adds checksums and compression.
+//! The sections of a snapshot. The `zebu-store` crate adds checksums and compression.
 //!
 //! | part | content |
 //! |---|---|
@@ -21,17 +21,17 @@ pub const HEADER: [u8; 16] = *b"ZKSN\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff";
 /// The path that marks the end of the nodes. The same string follows each checksum.
 pub const END_MARK: &str = "/";
 
-/// Key of the ACL that grants all permissions to `world:anyone`. The table has no entry for it.
+/// Key for the ACL that grants all permissions to `world:anyone`. It has no entry in the ACL table.
 pub const ACL_KEY_OPEN: i64 = -1;
 
 /// A node as stored in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeRecord<'a> {
-    /// Absolute path; the root's is empty.
+    /// Absolute path; empty for the root.
     pub path: Cow<'a, str>,
     /// Data, `None` for null.
     pub data: Option<&'a [u8]>,
-    /// Key of the node's ACL in the table, or [`ACL_KEY_OPEN`].
+    /// The node's key into the ACL table, or [`ACL_KEY_OPEN`].
     pub acl_key: i64,
     /// Metadata.
     pub stat: StatPersisted,

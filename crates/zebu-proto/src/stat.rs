@@ -15,11 +15,11 @@ pub struct Stat {
     pub mzxid: Zxid,
     /// Creation time on the leader's wall clock, in milliseconds.
     pub ctime: i64,
-    /// Time of the last change to the data, in wall-clock milliseconds.
+    /// Time the data was last modified, in wall-clock milliseconds.
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of times that a child was created or deleted.
+    /// Number of child creations and deletions.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,
@@ -91,7 +91,7 @@ pub struct StatPersisted {
     pub mzxid: Zxid,
     /// Creation time on the leader's wall clock, in milliseconds.
     pub ctime: i64,
-    /// Time of the last change to the data, in wall-clock milliseconds.
+    /// Time the data was last modified, in wall-clock milliseconds.
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
@@ -99,7 +99,7 @@ pub struct StatPersisted {
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,
-    /// Raw owner field, see [`Owner`].
+    /// Raw owner field; see [`Owner`].
     pub ephemeral_owner: i64,
     /// Transaction that last created or deleted a child.
     pub pzxid: Zxid,
@@ -188,25 +188,25 @@ impl StatPersisted {
 pub enum Owner {
     /// A persistent node.
     None,
-    /// An ephemeral node of this session.
+    /// An ephemeral node owned by this session.
     Session(SessionId),
     /// A container.
     Container,
-    /// A node with a time to live in milliseconds, from 0 to [`Owner::TTL_MS_MAX`].
+    /// A TTL node. The TTL is in milliseconds, from 0 to [`Owner::TTL_MS_MAX`].
     Ttl(i64),
 }
 
 impl Owner {
-    /// Maximum time to live in milliseconds. It is stored in 40 bits.
+    /// Maximum TTL in milliseconds. TTLs are stored in 40 bits.
     pub const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
-    /// Owner field of containers.
+    /// Owner field value that marks a container.
     pub const CONTAINER: i64 = i64::MIN;
-    /// If extended types are enabled, values of `ephemeralOwner` with this top byte have a special meaning.
+    /// If extended types are enabled, `ephemeralOwner` values with this top byte have a special meaning.
     const EXTENDED: i64 = 0xff_i64 << 56;
     const EXTENDED_FEATURE: i64 = 0xffff << 40;
 
-    /// Returns the value of the `ephemeralOwner` field for this kind of node. TTLs are always written in the current
-    /// format, even if the server also reads the format of release 3.5.3.
+    /// Returns the `ephemeralOwner` value for this kind of node. TTLs are always written in the current format, even if
+    /// the server also reads the 3.5.3 format.
     ///
     /// Source: `org.apache.zookeeper.server.EphemeralType.TTL.toEphemeralOwner`.
     #[must_use]
@@ -220,18 +220,17 @@ impl Owner {
     }
 }
 
-/// Settings that determine how a server interprets the `ephemeralOwner` field of a node.
+/// Settings that determine how a server interprets a node's `ephemeralOwner` field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OwnerRules {
-    /// `zookeeper.extendedTypesEnabled`: whether nodes may have a time to live.
+    /// `zookeeper.extendedTypesEnabled`: whether TTL nodes are allowed.
     pub extended_types: bool,
-    /// `zookeeper.emulate353TTLNodes`: whether to read TTLs in the format of release 3.5.3.
+    /// `zookeeper.emulate353TTLNodes`: whether to read TTLs in the 3.5.3 format.
     pub emulate_353: bool,
 }
 
 impl OwnerRules {
-    /// Interprets the `ephemeralOwner` field of a node. Reserved values are treated as ids of sessions that do not
-    /// exist.
+    /// Interprets a node's `ephemeralOwner` field. Reserved values are treated as ids of nonexistent sessions.
     #[must_use]
     pub const fn owner(self, raw: i64) -> Owner {
         if raw == 0 {

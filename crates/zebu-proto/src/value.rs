@@ -1,4 +1,4 @@
-//! The data of a znode.
+//! Znode data.
 
 use core::fmt;
 
@@ -6,7 +6,7 @@ use triomphe::ThinArc;
 
 /// A znode's data: null, or shared immutable bytes. Null and empty are distinct.
 ///
-/// A `Value` has the size of one pointer, and its clones share the bytes. A non-null value has an overhead of 16 bytes.
+/// A `Value` is pointer-sized, and its clones share the same bytes. A non-null value has 16 bytes of overhead.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Value(Option<ThinArc<(), u8>>);
 

@@ -5,9 +5,9 @@
 //!
 //! A digest mismatch is logged but does not stop the server, because it does not prove that acknowledged data is
 //! missing. A Java server that replays a log onto a snapshot taken during writes may end up with different metadata,
-//! and hence different digests. Refusing such a directory would cause a needless outage. Two faults do prove that data
-//! is missing or wrong, and cause the directory to be refused: missing zxids within an epoch (detected by the store),
-//! and a snapshot whose history differs from the log's.
+//! and hence different digests. Refusing such a data directory would cause a needless outage. Two faults do prove that
+//! data is missing or wrong, so the directory is refused if either occurs: missing zxids within an epoch (detected by
+//! the store), and a snapshot whose history differs from the log's.
 
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;
@@ -22,7 +22,7 @@ use zebu_zab::{Proposal, RecentHistory, follows};
 /// encoded in the log.
 ///
 /// # Errors
-/// If the files cannot be trusted.
+/// If the snapshot or log files cannot be trusted.
 pub fn restore(
     store: &Store,
     settings: Settings,
@@ -46,7 +46,7 @@ pub struct TreeSink {
     keeps_recent: bool,
 }
 
-/// Determines how the tree is compared with the digests in the files.
+/// Determines how the tree is checked against the digests in the snapshot and log.
 enum State {
     /// The tree reflects exactly the transactions up to its last zxid, so every digest must match.
     Exact,
@@ -84,7 +84,7 @@ impl TreeSink {
         (tree, self.recent)
     }
 
-    /// Keeps the encoded transaction, so that it can be sent to learners. After a gap in the zxids, discards the
+    /// Keeps the encoded transaction so that it can be sent to learners. If there is a gap in the zxids, discards all
     /// earlier transactions. Only other implementations leave gaps.
     fn keep(&mut self, zxid: Zxid, raw: &[u8]) {
         if !self.keeps_recent || !follows(self.recent.last(), zxid) {
@@ -119,7 +119,7 @@ impl TreeSink {
         }
     }
 
-    /// Compares the tree with the digest that the log contains for the last applied transaction.
+    /// Compares the tree with the logged digest for the last applied transaction.
     fn check_txn(&mut self, record: &TxnRecord) -> Result<(), SinkError> {
         if let State::FuzzyUntil(_) = self.state {
             self.check_snapshot();
@@ -217,8 +217,8 @@ impl RecoverySink for TreeSink {
     fn end(&mut self) -> Result<(), SinkError> {
         match self.state {
             State::Exact | State::Unknown(None) => {}
-            // A Java follower may apply committed transactions and crash before they are on its own disk. The leader
-            // sends these transactions again.
+            // A Java follower may apply committed transactions and then crash before they reach its own disk. The
+            // leader resends these transactions.
             State::FuzzyUntil(_) => self.replayed.is_fuzzy = true,
             State::Missed(missed) if self.tree.as_ref().is_some_and(|tree| tree.last_zxid() == missed.zxid) => {
                 self.replayed.is_fuzzy = true;
@@ -261,8 +261,8 @@ mod tests {
         writer.finish(sections).unwrap();
     }
 
-    /// A store with transactions 1 to 3 in its log, and a snapshot of transaction 2 from a Java server. The snapshot
-    /// already contains changes made by transaction 3, but its digest is that of transaction 2.
+    /// A store whose log holds transactions 1 to 3, plus a Java server's snapshot at transaction 2. The snapshot
+    /// already contains changes from transaction 3, but carries transaction 2's digest.
     struct Racing {
         store: Store,
         records: Vec<TxnRecord>,
@@ -315,7 +315,7 @@ mod tests {
             log.flush().unwrap();
         }
 
-        /// Returns the last transaction and the digest of the tree.
+        /// Restores the tree and returns its last zxid and its digest.
         fn restore(&self) -> Result<(Zxid, u64), StoreError> {
             let (tree, recovered, _) = restore(&self.store, Settings::default(), 0)?;
             Ok((recovered.last_zxid, tree.digest()))
@@ -330,8 +330,7 @@ mod tests {
         assert_eq!(racing.restore().unwrap(), (Zxid(3), expected));
     }
 
-    /// A Java follower crashed after it had applied transaction 3, but before it had written the transaction to its
-    /// log.
+    /// A Java follower crashed after applying transaction 3 but before writing it to its log.
     #[test]
     fn snapshot_with_a_part_of_a_transaction_after_the_end_of_the_log_is_loaded() {
         let racing = Racing::new();
@@ -357,7 +356,7 @@ mod tests {
         assert!(matches!(error, StoreError::Unfinished { zxid: Zxid(3), .. }), "{error}");
     }
 
-    /// Creates one transaction for each path, starting at zxid `first`, with the digests of the resulting trees.
+    /// Creates one transaction per path, starting at zxid `first`. Each carries the resulting tree digest.
     fn history(tree: &mut Tree, first: Zxid, paths: &[&str]) -> Vec<TxnRecord> {
         let zxids = std::iter::successors(Some(first), |zxid| Some(zxid.next()));
         zxids
@@ -399,8 +398,7 @@ mod tests {
         restore(&store, Settings::default(), 0).unwrap().0.replayed()
     }
 
-    /// If the last transactions of an epoch are missing, the zxids do not reveal it, because an epoch may end with any
-    /// zxid.
+    /// Zxids cannot reveal that an epoch's last transactions are missing, because an epoch may end at any zxid.
     #[test]
     fn transactions_that_are_missing_at_the_end_of_an_epoch_are_noticed() {
         const LAST: Zxid = Zxid(0x1_0000_0003);

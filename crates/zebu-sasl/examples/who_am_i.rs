@@ -29,8 +29,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut exchange = login.exchange(principal)?;
 
     let mut server = TcpStream::connect(address)?;
-    // Fields of the connect request: protocol version, last zxid, timeout in milliseconds, session id, password, and
-    // whether a read-only server is acceptable.
+    // Connect request fields: protocol version, last zxid, timeout in milliseconds, session id, password, and whether a
+    // read-only server is acceptable.
     let connect = [
         &[0; 12][..],
         &30_000_i32.to_be_bytes(),
@@ -50,7 +50,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             &[&1_i32.to_be_bytes()[..], &SASL.to_be_bytes(), &length, &token].concat(),
         )?;
         reply = receive(&mut server)?.split_off(16);
-        // Remove the length prefix of the token. A length of −1 means a null buffer.
+        // Strip the token's length prefix. A length of −1 means a null buffer.
         reply.drain(..4);
     }
 
@@ -68,7 +68,7 @@ fn send(server: &mut TcpStream, frame: &[u8]) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Receives a frame. Replies to requests begin with xid, zxid and error code.
+/// Receives a frame. Replies begin with an xid, a zxid and an error code.
 fn receive(server: &mut TcpStream) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut length = [0; 4];
     server.read_exact(&mut length)?;

@@ -9,7 +9,7 @@ use zebu_proto::Secret;
 use crate::kerberos::{Initiator, InitiatorExchange};
 use crate::{KerberosSettings, LoginError, SaslError, Section, Service, digest_md5, random, scram};
 
-/// The identity of a client, from a section of the JAAS file.
+/// A client's identity, read from a section of the JAAS file.
 #[derive(Clone, Debug)]
 pub struct ClientLogin(Identity);
 
@@ -28,7 +28,7 @@ struct User {
     mechanism: Mechanism,
 }
 
-/// The mechanism by which a user with a password authenticates.
+/// The SASL mechanism used for password authentication.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mechanism {
     /// DIGEST-MD5, which all servers support.
@@ -59,8 +59,8 @@ pub enum ClientStep {
 }
 
 impl ClientLogin {
-    /// Reads the user as [`ClientLogin::from_section`] does. `krb5_conf` is the Kerberos configuration file; `None`
-    /// means the system's file.
+    /// Reads the client's identity like [`ClientLogin::from_section`]. `krb5_conf` is the Kerberos configuration file;
+    /// `None` selects the system default.
     ///
     /// # Errors
     ///
@@ -69,8 +69,8 @@ impl ClientLogin {
         Self::from_section(service, section, &krb5_conf.into())
     }
 
-    /// Reads the user from the first entry in a JAAS section. For users with passwords, the option `mechanism`
-    /// selects the [`Mechanism`]; Java ZooKeeper ignores this option.
+    /// Reads the client's identity from the first entry in a JAAS section. For password authentication, the `mechanism`
+    /// option selects the [`Mechanism`]; Java ZooKeeper ignores this option.
     ///
     /// With Kerberos, this logs in to the KDC, and blocks until the KDC replies or the login times out.
     ///
@@ -106,7 +106,7 @@ impl ClientLogin {
         }
     }
 
-    /// Creates the identity of a user with a password.
+    /// Creates an identity from a user name and password.
     #[must_use]
     pub fn with_password(service: Service, user: &str, password: Secret) -> Self {
         Self(Identity::Password(User {
@@ -117,7 +117,7 @@ impl ClientLogin {
         }))
     }
 
-    /// Selects the mechanism for a user with a password. Has no effect on Kerberos.
+    /// Selects the mechanism for password authentication. Has no effect on Kerberos.
     #[must_use]
     pub fn with_mechanism(mut self, mechanism: Mechanism) -> Self {
         if let Identity::Password(user) = &mut self.0 {
@@ -127,14 +127,14 @@ impl ClientLogin {
     }
 
     /// Begins an exchange for one connection. `principal` is the server's Kerberos principal, such as `zookeeper/HOST`.
-    /// It is ignored for users with passwords.
+    /// It is ignored for password authentication.
     ///
     /// With Kerberos, the first exchange with a server requests a ticket from the KDC, and blocks until the KDC replies
     /// or the request times out. Later exchanges reuse the ticket, which a background thread renews.
     ///
     /// # Errors
     ///
-    /// With Kerberos, if no ticket for the server can be obtained.
+    /// If Kerberos is in use and no ticket can be obtained for the server.
     pub fn exchange(&self, principal: &str) -> Result<ClientExchange, SaslError> {
         Ok(ClientExchange(match &self.0 {
             Identity::Password(user) => Exchange::Password(user.clone(), State::Start),
@@ -151,7 +151,7 @@ impl ClientLogin {
     }
 }
 
-/// The connecting side of one exchange.
+/// The client side of one SASL exchange.
 #[derive(Debug)]
 pub struct ClientExchange(Exchange);
 

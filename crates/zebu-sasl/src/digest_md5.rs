@@ -1,4 +1,4 @@
-//! DIGEST-MD5 for both sides, without a security layer (`qop=auth`).
+//! Client and server sides of DIGEST-MD5, without a security layer (`qop=auth`).
 //!
 //! Source: RFC 2831. The order of directives and the limits are the same as in Java's library. Later RFCs declare the
 //! mechanism obsolete, because anyone who records an exchange can test possible passwords at the speed of MD5. Use it
@@ -11,12 +11,12 @@ use crate::error::shortened;
 use crate::users::Users;
 use crate::{SaslError, Service};
 
-/// Maximum length of a client's response and of a server's challenge, in bytes (RFC 2831, 2.1.1 and 2.1.2).
+/// Maximum lengths of a client response and a server challenge, in bytes (RFC 2831, 2.1.1 and 2.1.2).
 const RESPONSE_BYTES_MAX: usize = 4096;
 const CHALLENGE_BYTES_MAX: usize = 2048;
 /// How many times the client has used the server's nonce. This is always 1, because each nonce is used only once.
 const NONCE_COUNT: &str = "00000001";
-/// Name of the directive that contains the server's proof, in the server's last message.
+/// Name of the directive that carries the server's proof in its final message.
 const RSPAUTH: &str = "rspauth";
 
 /// Returns the server's first message.
@@ -62,7 +62,7 @@ pub(crate) fn check(
         authzid,
         uri,
     };
-    // Take the same time for unknown users as for wrong passwords, so that the delay does not reveal which users exist.
+    // Take as long to reject an unknown user as a wrong password, so that timing does not reveal which users exist.
     let known = password.map_or("", |password| password.reveal());
     let mut fitting = None;
     for encode in [latin1_if_possible, utf8] {
@@ -77,8 +77,8 @@ pub(crate) fn check(
     let Some(secret) = fitting else {
         return Err(SaslError::WrongPassword(shortened(&user)));
     };
-    // From clients, Java ZooKeeper accepts any authzid and ignores it. Between servers, it refuses an authzid that
-    // differs from the user name.
+    // Java ZooKeeper accepts and ignores any authzid from a client. Between servers, it refuses an authzid that differs
+    // from the user name.
     if service == Service::Servers && authzid.is_some_and(|other| other != user.as_bytes()) {
         return Err(SaslError::OtherUser(shortened(&user)));
     }
@@ -149,7 +149,7 @@ pub(crate) fn verify(expected: &Expected, token: &[u8]) -> Result<(), SaslError>
     }
 }
 
-/// The unencrypted fields from which both sides calculate the response value.
+/// The plaintext fields that both sides use to compute the response value.
 struct Proof<'a> {
     nonce: &'a [u8],
     cnonce: &'a [u8],
@@ -158,8 +158,8 @@ struct Proof<'a> {
 }
 
 impl Proof<'_> {
-    /// Returns the response value for `secret`, the hash of user and password. `method` is AUTHENTICATE for the
-    /// client's value, and empty for the server's value.
+    /// Computes the response value from `secret`, the hash of the user name and password. `method` is AUTHENTICATE for
+    /// the client's value and empty for the server's.
     fn value(&self, secret: &[u8], method: &str) -> String {
         let mut a1 = Md5::new_with_prefix(secret);
         for part in [Some(self.nonce), Some(self.cnonce), self.authzid]
@@ -185,7 +185,7 @@ impl Proof<'_> {
     }
 }
 
-/// Function that converts a string to the bytes that are hashed.
+/// Converts a string to bytes for hashing.
 type Encode = fn(&str) -> Vec<u8>;
 
 fn user_hash(encode: Encode, user: &str, realm: &str, password: &str) -> Vec<u8> {
@@ -215,7 +215,7 @@ fn latin1(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Decodes UTF-8. If this fails, decodes ISO 8859-1, which clients without `charset=utf-8` may send.
+/// Decodes UTF-8, falling back to ISO 8859-1, which clients without `charset=utf-8` may send.
 fn decode(bytes: &[u8]) -> String {
     match str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
@@ -276,7 +276,7 @@ impl Directives {
         }
     }
 
-    /// Returns all values of a directive that may be repeated.
+    /// Returns all values of a repeatable directive.
     fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
         self.0
             .iter()
@@ -328,7 +328,7 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
 mod tests {
     use super::*;
 
-    /// The example from RFC 2831, section 4, which is for IMAP instead of ZooKeeper.
+    /// The example from RFC 2831, section 4, which uses IMAP rather than ZooKeeper.
     #[test]
     fn response_value_is_that_of_the_rfc() {
         let proof = Proof {

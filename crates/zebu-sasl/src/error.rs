@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::JaasError;
 use crate::kerberos::KerberosError;
 
-/// The reason why an exchange failed. The messages are for the log: the peer learns only that the exchange failed.
+/// Why an exchange failed. The messages are only logged; the peer learns nothing except that the exchange failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// The server's JAAS section does not contain this user.
@@ -20,13 +20,13 @@ pub enum SaslError {
     /// The server did not prove that it knows the password, so it may be an impostor.
     #[error("the server did not prove that it knows the password")]
     WrongServer,
-    /// The token does not have the format that the mechanism requires.
+    /// The token is not in the format that the mechanism requires.
     #[error("invalid token: {0}")]
     Invalid(&'static str),
     /// The token is longer than its mechanism allows.
     #[error("the token has {bytes} bytes; at most {max} are allowed")]
     TooLong {
-        /// Length of the token.
+        /// Token length in bytes.
         bytes: usize,
         /// Maximum length.
         max: usize,
@@ -37,7 +37,7 @@ pub enum SaslError {
     /// The peer asked for a mechanism that the JAAS section does not configure.
     #[error("{0} is not configured in the JAAS section")]
     NotConfigured(&'static str),
-    /// The operating system returned no random numbers.
+    /// The operating system failed to provide random bytes.
     #[error("no random numbers from the operating system")]
     NoRandom,
     /// Kerberos authentication failed. The string contains the reason.
@@ -51,7 +51,7 @@ impl From<KerberosError> for SaslError {
     }
 }
 
-/// Shortens a user name received from a client, so that it can be logged.
+/// Truncates a client-supplied user name for logging.
 pub(crate) fn shortened(user: &str) -> String {
     const CHARS_MAX: usize = 100;
     match user.char_indices().nth(CHARS_MAX) {
@@ -60,7 +60,7 @@ pub(crate) fn shortened(user: &str) -> String {
     }
 }
 
-/// The reason why a section of the JAAS file cannot be used.
+/// Why a section of the JAAS file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     /// The JAAS file cannot be read or parsed.
@@ -71,44 +71,44 @@ pub enum LoginError {
     NoSection {
         /// The JAAS file.
         path: PathBuf,
-        /// Name of the section.
+        /// The section name.
         section: String,
     },
-    /// An entry has a login module that zebu does not support.
+    /// An entry uses a login module that zebu does not support.
     #[error(
         "{place}: the login module {module} is not supported; use org.apache.zookeeper.server.auth.DigestLoginModule or com.sun.security.auth.module.Krb5LoginModule"
     )]
     Module {
-        /// File and line of the entry.
+        /// The JAAS entry's file and line number.
         place: String,
-        /// Class name of the module.
+        /// The login module's class name.
         module: String,
     },
     /// A required option is missing.
     #[error("{place}: the option {option} is missing")]
     MissingOption {
-        /// File and line of the entry.
+        /// The JAAS entry's file and line number.
         place: String,
-        /// Name of the option.
+        /// The option name.
         option: &'static str,
     },
     /// An option has an invalid value.
     #[error("{place}: the option {option} must be {allowed}")]
     InvalidOption {
-        /// File and line of the entry.
+        /// The JAAS entry's file and line number.
         place: String,
-        /// Name of the option.
+        /// The option name.
         option: &'static str,
         /// The allowed values.
         allowed: &'static str,
     },
-    /// The operating system returned no random numbers.
+    /// The operating system failed to provide random bytes.
     #[error(transparent)]
     NoRandom(#[from] SaslError),
-    /// The Kerberos login of an entry failed.
+    /// Kerberos login failed for an entry.
     #[error("{place}: {reason}")]
     Kerberos {
-        /// File and line of the entry.
+        /// The JAAS entry's file and line number.
         place: String,
         /// The reason.
         reason: String,

@@ -1,4 +1,4 @@
-//! Reconfiguration of the ensemble: the leader accepts or refuses each requested change.
+//! Ensemble reconfiguration: the leader accepts or refuses each requested change.
 
 use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
@@ -17,9 +17,9 @@ use crate::read::Replica;
 /// The ensemble's state as known to its leader. The driver updates it after every change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The configuration that was proposed last.
+    /// The most recently proposed configuration.
     pub last_seen: Arc<QuorumConfig>,
-    /// Whether `last_seen` is not committed yet.
+    /// Whether `last_seen` is still uncommitted.
     pub is_changing: bool,
     /// The leader and all followers in sync with it, including non-voting followers. Observers are not included.
     pub synced: BTreeSet<zebu_proto::Sid>,
@@ -31,7 +31,7 @@ pub(super) struct Change<'a> {
     pub(super) joining: Option<&'a str>,
     pub(super) leaving: Option<&'a str>,
     pub(super) new_members: Option<&'a str>,
-    /// The current configuration version, as expected by the client; −1 matches any version.
+    /// The configuration version that the client expects to be current; −1 matches any version.
     pub(super) config_id: i64,
 }
 
@@ -58,7 +58,7 @@ impl<C: Connection> Node<C> {
         self.duty.leading()?.reconfig.take()
     }
 
-    /// Takes the reason why the last change was refused; `None` if it has already been taken.
+    /// Takes the reason the last change was refused; `None` if it has already been taken.
     pub fn take_refusal(&mut self) -> Option<ReconfigRefusal> {
         self.duty.leading()?.refusal.take()
     }
@@ -132,9 +132,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // The new configuration's version is this transaction's zxid, and members ignore a configuration unless its version
-    // is higher than the current one. Every leader starts an epoch later than the current configuration's, so this
-    // check can only fail if the current version did not come from an ensemble.
+    // The new configuration's version is this transaction's zxid, and members only accept a version higher than the
+    // current one. A new leader's epoch is always later than the current configuration's, so this check can only fail
+    // if the current version was not assigned by an ensemble.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

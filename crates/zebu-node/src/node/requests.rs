@@ -1,5 +1,4 @@
-//! Handles client requests: decides how to answer each of them, turns writes into transactions, and encodes the replies
-//! to writes.
+//! Handles client requests: decides how to answer each one, turns writes into transactions, and encodes write replies.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -27,11 +26,11 @@ use crate::read::{Replica, encode_multi_error};
 pub struct ClientRequests {
     /// The connection.
     pub conn: ConnId,
-    /// The session of the connection.
+    /// The connection's session.
     pub session: SessionId,
     /// The client's identities when the requests arrived.
     pub ids: Arc<[Id]>,
-    /// Complete frames, each preceded by its length.
+    /// Complete length-prefixed frames.
     pub frames: Vec<u8>,
     /// Number of frames.
     pub count: usize,
@@ -77,14 +76,14 @@ impl Abandoned {
     }
 }
 
-/// A request in a session, from a client of this server or of a learner.
+/// A request made within a session, by a client of this server or of a learner.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionRequest<'a> {
     /// The session.
     pub session: SessionId,
-    /// The identities under which the client has authenticated.
+    /// The client's authenticated identities.
     pub ids: &'a [Id],
-    /// The client's number for the request.
+    /// The client-assigned request id.
     pub xid: Xid,
     /// Opcode.
     pub op: i32,
@@ -99,7 +98,7 @@ pub(super) struct Queued {
     pub(super) received: Millis,
     /// When the node received the request.
     pub(super) taken: Millis,
-    /// Length of the frame.
+    /// Frame length in bytes.
     pub(super) bytes: usize,
     pub(super) kind: PendingKind,
 }
@@ -114,8 +113,7 @@ pub(super) enum PendingKind {
     /// to be applied.
     Sync {
         body: Box<[u8]>,
-        /// The last transaction that must be applied before the client gets its reply. `None` until the sync has been
-        /// confirmed.
+        /// The last transaction that must be applied before replying. `None` until the sync has been confirmed.
         due: Option<Zxid>,
     },
     /// The request waits for earlier writes, and is then refused.
@@ -125,8 +123,9 @@ pub(super) enum PendingKind {
     /// The request arrived after the connection had lost its session. It waits for earlier writes, and is then dropped
     /// without a reply.
     Dropped,
-    /// Not a request, but a barrier: later requests wait until the session's writes from earlier connections have taken
-    /// effect. `due` is the last transaction that must be applied; `None` until the leader has answered.
+    /// A barrier rather than a request: it holds back later requests until the session's writes from earlier
+    /// connections have taken effect. `due` is the last transaction that must be applied; `None` until the leader has
+    /// answered.
     EarlierWrites { due: Option<Zxid> },
     /// The request is a handshake and waits for the transaction that creates the session.
     Connect {
@@ -136,8 +135,8 @@ pub(super) enum PendingKind {
 }
 
 impl PendingKind {
-    /// Returns whether the request can be answered as soon as it is first in the queue. `applied` is the last applied
-    /// transaction.
+    /// Returns whether the request can be answered once it reaches the front of the queue. `applied` is the last
+    /// applied transaction.
     pub(super) fn is_ready(&self, applied: Zxid) -> bool {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CloseLocal | Self::Dropped => true,
@@ -157,7 +156,7 @@ impl PendingKind {
 pub(super) struct Requester {
     pub(super) key: Key,
     pub(super) conn: ConnId,
-    /// Length of the request's frame; `None` for a handshake.
+    /// Request frame length; `None` for a handshake.
     pub(super) bytes: Option<usize>,
 }
 
@@ -251,8 +250,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Starts a sync. Before replying, this server must have every acknowledged transaction. A learner gets
-    /// confirmation of this from the leader, and a leader gets it from the quorum.
+    /// Starts a sync. This server must have every acknowledged transaction before it replies. A learner confirms this
+    /// with the leader, and a leader confirms it with a quorum.
     fn sync(&mut self, conn: ConnId, request: &SessionRequest<'_>) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
@@ -269,12 +268,12 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a request from a learner: a write from one of its clients, or the creation or end of a session. The
-    /// result is always a transaction, because the learner waits for one with this session and xid.
+    /// Handles a request from a learner: a client write, or a request to create or close a session. Always produces a
+    /// transaction, because the learner waits for one with this session and xid.
     ///
-    /// Even operations that clients should never send produce a transaction. Java learners forward client requests with
-    /// the opcode of a check (before 3.8.5 and 3.9.3), of the leader's internal container deletion, or of a session
-    /// creation. A Java leader executes such a container deletion without checking ACLs.
+    /// Even operations that clients should never send produce a transaction. Java learners forward client requests
+    /// whose opcode is check (before 3.8.5 and 3.9.3), createSession, or the leader's internal container deletion. A
+    /// Java leader executes such a deletion without checking ACLs.
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -287,9 +286,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a closed connection. The caller must remove the connection's watches. Requests still waiting for earlier
-    /// ones are dropped, and their count and total length are returned. Writes that this server has already turned into
-    /// transactions continue, and [`Outputs::abandoned`] is called for each once it is applied.
+    /// Handles a closed connection. The caller must remove the connection's watches. Drops any requests still queued
+    /// behind earlier ones, and returns their count and total length. Writes that this server has already turned into
+    /// transactions still go ahead, and [`Outputs::abandoned`] is called as each one is applied.
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some((client, was_bound)) = self.common.clients.remove(conn) else {
@@ -402,8 +401,8 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether `session` may be a local session that is allowed to write: either a live local session on this
-    /// server, or a session created, and already checked, by another server.
+    /// Returns whether `session` could be a local session that is allowed to write: either it is a live local session
+    /// on this server, or another server created it and has already checked it.
     ///
     /// A global session that has recently ended is not mistaken for a local one, although a learner may still forward
     /// its writes. (Java ZooKeeper carries out such a write.)
@@ -437,8 +436,8 @@ impl Deciding {
                 let timeout_ms = i32::from_be_bytes(*timeout);
                 leading.owners.insert(session, Owner::Learner(learner));
                 if is_live {
-                    // The learner asks to create a session that already exists. Leave the session unchanged, but still
-                    // create a transaction, because the learner is waiting for one with this request's xid.
+                    // The learner is asking to create a session that already exists. Leave the session unchanged, but
+                    // still create a transaction, because the learner is waiting for one with this request's xid.
                     self.record_session(common, session, request.xid, timeout_ms, None, now);
                 } else {
                     self.create_session(common, session, timeout_ms, None, now);
@@ -473,9 +472,8 @@ impl Deciding {
         self.propose(history, record, None);
     }
 
-    /// Returns the zxid of the next transaction. The last counter values of an epoch are never used: a standalone
-    /// server moves to the next epoch without an election, and a leader is asked to step down well before reaching
-    /// them.
+    /// Returns the next transaction's zxid. An epoch's final counter values are never used: a standalone server moves
+    /// to the next epoch without an election, and a leader is asked to step down well before reaching them.
     fn next_zxid(&self, history: &History) -> Zxid {
         let last = history.last_prepared;
         if last.counter() >= u32::MAX - 1 && self.leading.is_none() {
@@ -514,7 +512,7 @@ impl Deciding {
 
 // Replies to writes.
 
-/// Indices of the create2 operations in a multi, in order. Their transactions usually look like those of create (see
+/// Indices of the create2 operations in a multi, in order. They are usually logged as plain creates (see
 /// [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)), but clients expect metadata in the reply.
 #[derive(Default)]
 pub(super) struct Create2Elements(Box<[usize]>);
@@ -545,7 +543,7 @@ pub(super) fn encode_reply(
 ) {
     let err = match outcome {
         Outcome::Error(code) => *code,
-        // A refused multi reports its errors in the results of its operations, not in the header.
+        // A refused multi reports its errors in the per-operation results, not in the header.
         Outcome::Done | Outcome::Stat(_) | Outcome::Multi(_) => 0,
     };
     out.reply(ReplyHeader { xid, zxid, err }, |out| {
@@ -563,7 +561,7 @@ fn encode_body(txn: &Txn, create2: &Create2Elements, outcome: &Outcome, out: &mu
             }
             MultiHeader::END.encode(out);
         }
-        // The reply to a reconfiguration has the same format as the reply to getData.
+        // A reconfig reply has the same format as a getData reply.
         (Txn::Reconfig { data, .. }, Outcome::Stat(stat)) => {
             out.value(ValueRef::Shared(data));
             stat.encode(out);
@@ -598,7 +596,7 @@ fn encode_element(element: &Txn, is_create2: bool, outcome: &Outcome, out: &mut 
         err: 0,
     };
     match (element, outcome) {
-        // For containers and TTL nodes, clients expect the result format of create2.
+        // For containers and TTL nodes, clients expect the create2 result format.
         (Txn::Create(create), Outcome::Stat(stat)) if is_create2 || has_stat(create) => {
             header(OpCode::Create2).encode(out);
             encode_created(create, true, stat, out);

@@ -12,14 +12,14 @@ use super::{Duty, Node, Now};
 use crate::connection::Connection;
 use crate::read::Replica;
 
-/// A step in the replacement of the tree.
+/// A step in replacing the tree.
 #[derive(Debug)]
 pub enum RestoreStep {
     /// Refuse client writes from now on. Sessions can still be created and closed.
     Begin,
-    /// Change the tree. Each list of changes becomes one transaction, see [`zebu_tree::Pending::prepare_exactly`].
+    /// Change the tree. Each list of changes becomes one transaction; see [`zebu_tree::Pending::prepare_exactly`].
     Change(Vec<Vec<Txn>>),
-    /// Accept writes of clients again.
+    /// Accept client writes again.
     End,
 }
 
@@ -41,7 +41,7 @@ impl<C: Connection> Node<C> {
             RestoreStep::Change(_) if self.common.refuses_writes => return None,
             RestoreStep::Change(transactions) => {
                 for changes in transactions {
-                    // A transaction without a session, like the removal of a container.
+                    // Like a container deletion, this transaction belongs to no session.
                     let context = deciding.context(history, SessionId::NONE, Xid(0), &[], true, now);
                     let record = deciding.pending.prepare_exactly(replica.tree(), &context, changes);
                     if let Some(record) = record {

@@ -1,4 +1,4 @@
-//! Finds the last transaction that a session has in flight.
+//! Finds a session's last in-flight transaction.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -16,7 +16,7 @@ pub(super) struct SessionsInFlight {
 }
 
 impl SessionsInFlight {
-    /// Returns the last transaction of a session in `in_flight`, which contains the transactions after `applied`.
+    /// Returns a session's last transaction in `in_flight`, which holds the transactions after `applied`.
     pub(super) fn last_of(
         &mut self,
         session: SessionId,

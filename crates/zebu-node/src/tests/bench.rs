@@ -18,7 +18,7 @@ use crate::{
     PendingConnect, Replica, Rope, SessionHandle, WatchTable,
 };
 
-/// A connection that exists only in the test.
+/// A fake connection for tests.
 #[derive(Clone)]
 pub(super) struct FakeConn {
     id: ConnId,
@@ -67,7 +67,7 @@ pub(super) struct Recorder {
     pub(super) answered: usize,
     /// Number of writes that completed after their connection had closed.
     pub(super) abandoned: usize,
-    /// Xids of the requests that were refused.
+    /// Xids of refused requests.
     pub(super) refused: Vec<i32>,
     /// Connections whose reads must wait for writes that the same session sent on earlier connections.
     pub(super) behind: BTreeSet<ConnId>,
@@ -414,7 +414,7 @@ pub(super) fn events(got: &[Got]) -> Vec<(i32, &str)> {
         .collect()
 }
 
-/// Returns the data in a reply to getData.
+/// Returns the data in a getData reply.
 pub(super) fn data(got: &Got) -> Vec<u8> {
     let Got::Reply { err: 0, body, .. } = got else {
         panic!("expected a successful reply, got {got:?}")

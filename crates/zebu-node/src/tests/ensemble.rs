@@ -14,7 +14,7 @@ use zebu_proto::{CreateMode, Epoch, ErrorCode, OpCode, SessionId, Xid, Zxid};
 use super::bench::{Bench, FakeConn, Got, TICK_MS, create, frame, replies};
 use crate::{Connection, LearnerKey, LogBatch, Membership, NodeConfig, PendingConnect, SessionRequest};
 
-/// The servers of an ensemble.
+/// The ensemble's servers.
 pub(super) struct Members {
     pub(super) leader: Bench,
     pub(super) learners: Vec<Bench>,
@@ -121,7 +121,7 @@ impl Members {
         self.learners[at].conn()
     }
 
-    /// Advances the leader's clock and calls the leader's tick function. Returns the number of expired sessions.
+    /// Advances the leader's clock and runs a tick. Returns the number of expired sessions.
     pub(super) fn tick_after(&mut self, ms: u64) -> usize {
         self.leader.pass(ms);
         let expired = self.leader.node.tick(&self.leader.replica, self.leader.now);
@@ -283,7 +283,7 @@ fn a_learner_wakes_up_only_for_ticks() {
     }
 }
 
-/// In the transaction log, Java leaders record the error as the result of the multi's first operation.
+/// In the transaction log, Java leaders record the `SessionMoved` error as the result of the multi's first operation.
 #[test]
 fn a_client_whose_multi_fails_because_its_session_moved_is_disconnected() {
     let mut members = Members::new(1, |_| {});
@@ -581,9 +581,9 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
     assert!(members.leader.replica.tree().node("/late").is_none());
 }
 
-/// A tree received from a leader may contain some effects of unapplied transactions, so digests are ignored until the
-/// leader declares the tree usable. Waiting for the first matching digest would not work: if a transaction is missing,
-/// no digest ever matches.
+/// A tree received from a leader may already reflect parts of transactions that are yet to be applied, so digests are
+/// ignored until the leader declares the tree usable. Waiting for the first matching digest would not work: if a
+/// transaction is missing, no digest ever matches.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

@@ -248,8 +248,8 @@ fn a_leader_creates_no_ephemeral_node_for_an_unknown_session() {
     assert!(members.leader.replica.tree().node("/e").is_none());
 }
 
-/// The client of the expired session may have held a lock. It must no longer be able to write, because another client
-/// may hold the lock now.
+/// The expired session's client may have held a lock. It must no longer be able to write, because another client may
+/// hold the lock now.
 #[test]
 fn a_leader_does_not_mistake_an_expired_session_for_a_local_one() {
     let mut members = members();

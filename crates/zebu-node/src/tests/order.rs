@@ -135,7 +135,7 @@ fn a_refused_write_takes_a_zxid_and_returns_it() {
 fn only_writes_with_an_error_reply_count_as_refused() {
     let mut bench = Bench::new();
     let client = bench.client();
-    // A multi whose only element is a check of a missing node.
+    // A multi whose only element is a check on a missing node.
     let multi = frame(3, OpCode::Multi, |out| {
         use zebu_proto::jute::Write;
         out.int(OpCode::Check.code());

@@ -1,4 +1,4 @@
-//! Replacing the tree by that of a snapshot.
+//! Tests for restoring the tree from a snapshot.
 
 use alloc::vec;
 use alloc::vec::Vec;

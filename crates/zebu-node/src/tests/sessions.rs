@@ -252,7 +252,7 @@ fn recovered_sessions_start_with_their_full_timeout() {
 }
 
 /// Like Java ZooKeeper, a standalone server always uses server id 1 in session ids, even if its data directory has a
-/// `myid` file. Some other ids would make an ephemeral node's owner field look like a time to live.
+/// `myid` file. Certain other ids would make an ephemeral node's owner field look like a TTL.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {
@@ -276,7 +276,7 @@ fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     }
 }
 
-/// Without `extendedTypesEnabled`, the owner of a TTL node looks like a session that does not exist.
+/// Without `extendedTypesEnabled`, a TTL node's owner field looks like the id of a nonexistent session.
 #[test]
 fn only_real_ephemeral_nodes_are_deleted_when_a_server_starts_without_their_session() {
     let mut bench = Bench::new();

@@ -257,8 +257,8 @@ fn a_reconnected_client_receives_the_events_it_missed() {
     assert_eq!(events(&got), expected);
     assert_eq!(replies(&got), [(-8, 0)]);
     assert!(matches!(got[0], Got::Event { zxid: -1, .. }));
-    // These watches are still set: the data watch of /zookeeper, the exists watch of /never, both watches of /p, and
-    // the data watch of /r.
+    // These watches remain: the data watch on /zookeeper, the exists watch on /never, both watches on /p, and the data
+    // watch on /r.
     assert_eq!(bench.watches.len(), 5);
     assert_eq!(
         events_after!(bench, watcher, writer, create(5, "/never", CreateMode::Persistent)),

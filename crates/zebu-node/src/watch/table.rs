@@ -6,7 +6,7 @@
 
 use alloc::vec::Vec;
 
-/// A record number that means "no record".
+/// Sentinel index meaning "no record".
 pub(super) const NONE: u32 = u32::MAX;
 
 /// Number of records in a page.
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the memory, then reserves enough capacity to hold the memory released by `removals` removals without
-    /// allocating.
+    /// Frees the memory, then reserves enough capacity that collecting what the next `removals` removals release will
+    /// not allocate.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -75,7 +75,7 @@ struct Page<T> {
 }
 
 struct Entry<T> {
-    /// The next record in the chain. For a free entry, the next free entry of the page.
+    /// The next record in the chain or, for a free entry, the page's next free entry.
     next: u32,
     value: Option<T>,
 }
@@ -144,7 +144,7 @@ impl<T: Hashed> Table<T> {
         None
     }
 
-    /// Adds a record and returns its number.
+    /// Adds a record and returns its index.
     ///
     /// # Panics
     /// If there are 2^32 records.
@@ -249,8 +249,8 @@ impl<T: Hashed> Table<T> {
         if page.used == PAGE - 1 {
             self.list(at);
         }
-        // Keep one empty page. Otherwise a single record that is added and removed repeatedly would allocate a page
-        // each time.
+        // Keep one empty page. Otherwise, repeatedly adding and removing a single record would allocate a page each
+        // time.
         let page = &self.pages[at];
         let is_only_roomy = page.previous == NONE && page.next == NONE;
         if page.used == 0 && !is_only_roomy {
@@ -278,7 +278,7 @@ impl<T: Hashed> Table<T> {
         at
     }
 
-    /// Adds a page to the list `roomy`.
+    /// Adds a page to the `roomy` list.
     fn list(&mut self, at: usize) {
         let next = core::mem::replace(&mut self.roomy, index(at));
         self.pages[at].previous = NONE;
@@ -288,7 +288,7 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Removes a page from the list `roomy`.
+    /// Removes a page from the `roomy` list.
     fn unlist(&mut self, at: usize) {
         let Page { previous, next, .. } = self.pages[at];
         match self.pages.get_mut(previous as usize) {

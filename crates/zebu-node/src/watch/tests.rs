@@ -1,4 +1,4 @@
-//! Tests of the table of watches.
+//! Watch table tests.
 
 use alloc::collections::BTreeSet;
 

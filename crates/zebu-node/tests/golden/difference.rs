@@ -10,7 +10,7 @@ use zebu_proto::{ErrorCode, OpCode, Stat, Xid, Zxid};
 
 use super::fixture::{Frame, Logged, Release, Run};
 
-/// Steps whose replies differ from those of Java ZooKeeper 3.9.
+/// Steps whose replies differ from Java ZooKeeper 3.9's.
 ///
 /// * `set-watches/null-list`: Java decodes the lists one at a time, so it sends the missed events for the first list
 ///   before it finds that the second list is null. This node decodes the whole request first.
@@ -20,8 +20,8 @@ use super::fixture::{Frame, Logged, Release, Run};
 ///   the error. This node refuses every null path as malformed, without a transaction.
 const FROM_395: [&str; 3] = ["error/set-data-null-path", "multi/bad-flags", "set-watches/null-list"];
 
-/// Steps whose replies differ from those of Java ZooKeeper 3.8. In addition, events from 3.8 have zxid −1 instead of
-/// the transaction's zxid.
+/// Steps whose replies differ from Java ZooKeeper 3.8's. In addition, events from 3.8 have zxid −1 instead of the
+/// transaction's zxid.
 ///
 /// * `check-watches/persistent`, `remove-watches/persistent-none`, `remove-watches/persistent`,
 ///   `remove-watches/recursive`: 3.8 does not recognize the persistent watch types.
@@ -88,8 +88,7 @@ impl<'a> Differences<'a> {
         Some(expected)
     }
 
-    /// Returns the reply that Java ZooKeeper 3.9 sends to a multi that contains a create2, the creation of a container,
-    /// and a setData.
+    /// Returns Java ZooKeeper 3.9's reply to a multi containing a create2, a createContainer and a setData.
     fn create2_element(&self, header: ReplyHeader) -> Vec<u8> {
         let mut out = reply(header);
         let time = self.run.time(header.zxid.0);
@@ -119,7 +118,7 @@ impl<'a> Differences<'a> {
         out
     }
 
-    /// Converts a frame sent by this node, so that it can be compared with the expected one.
+    /// Normalizes a frame sent by this node for comparison with the expected frame.
     pub(super) fn sent(&self, frame: &Frame, sent: &[u8]) -> Vec<u8> {
         let mut sent = in_order(frame, sent);
         let is_caught_up = frame.name.starts_with("set-watches");
@@ -200,7 +199,7 @@ fn header(payload: &[u8]) -> ReplyHeader {
     ReplyHeader::decode(&mut Reader::new(payload)).unwrap()
 }
 
-/// Converts the log record of a multi with a create2 to the format of Java ZooKeeper 3.9. Java ZooKeeper 3.8 logs a
+/// Converts the log record of a multi containing a create2 to Java ZooKeeper 3.9's format. Java ZooKeeper 3.8 logs a
 /// create instead of the create2.
 fn with_create2(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
@@ -213,9 +212,9 @@ fn with_create2(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Converts the log record of a failed multi to this node's format. Java servers log the elements before the failed one
-/// unchanged, and treat them as errors without a code when applying the transaction. This node logs them as errors in
-/// the first place.
+/// Converts a failed multi's log record to this node's format. Java servers log the elements before the failed one
+/// unchanged, and only treat them as errors (with no code) when applying the transaction. This node logs them as errors
+/// to begin with.
 fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::Multi(elements) = &mut record.txn else {

@@ -1,4 +1,4 @@
-//! Reads the recorded communication between Java clients and a Java server.
+//! Reads recorded traffic between Java clients and a Java server.
 
 use std::fmt::Write as _;
 
@@ -66,8 +66,8 @@ impl Run {
         }
     }
 
-    /// Returns when a transaction was proposed, in wall-clock milliseconds. For transactions after the end of the
-    /// recording, returns the time of the last recorded one.
+    /// Returns the wall-clock time at which a transaction was proposed, in milliseconds. For transactions past the end
+    /// of the recording, returns the last recorded transaction's time.
     pub(super) fn time(&self, zxid: i64) -> i64 {
         let index = usize::try_from(zxid - 1).unwrap().min(self.log.len() - 1);
         i64::from_be_bytes(self.log[index].bytes[20..28].try_into().unwrap())

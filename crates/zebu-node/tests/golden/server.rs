@@ -78,7 +78,7 @@ impl Conn {
     }
 }
 
-/// Captures all output, storing it with the destination connection.
+/// Captures all output and stores it in the destination connection.
 struct Wire;
 
 impl Outputs<Conn> for Wire {
@@ -100,7 +100,7 @@ impl Outputs<Conn> for Wire {
     }
 }
 
-/// A table of watches for a single thread.
+/// A single-threaded watch table.
 struct Watches(RefCell<WatchTable<Conn>>);
 
 struct Guard<'a>(RefMut<'a, WatchTable<Conn>>);
@@ -139,7 +139,7 @@ pub(super) struct Server<'a> {
 const MONO: Millis = Millis(1000);
 
 impl<'a> Server<'a> {
-    /// Creates a server with the same settings as the server that was recorded.
+    /// Creates a server with the same settings as the recorded server.
     pub(super) fn new(run: &'a Run, reads: Reads) -> Self {
         let replica = Replica::new(Tree::new(Settings {
             owner_rules: OwnerRules {

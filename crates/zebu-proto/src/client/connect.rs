@@ -1,10 +1,10 @@
-//! The first request and response of a connection.
+//! The handshake: the first request and response on a connection.
 
 use crate::jute::{DecodeError, Reader, Write};
 use crate::session::{PASSWORD_BYTES, Password};
 use crate::{SessionId, Zxid};
 
-/// The first frame of a connection. With a 16-byte password, the frame is 44 bytes long, or 45 with the read-only byte.
+/// The first frame on a connection. With a 16-byte password, the frame is 44 bytes long, or 45 with the read-only byte.
 ///
 /// Source: `org.apache.zookeeper.proto.ConnectRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub struct ConnectRequest<'a> {
     pub timeout_ms: i32,
     /// Session to resume, or [`SessionId::NONE`] for a new one.
     pub session: SessionId,
-    /// Password of the session to resume, of any length.
+    /// Password for the session being resumed. May be any length.
     pub password: &'a [u8],
     /// Whether the client accepts a read-only server. `None` if the request lacks this byte, as with go-zookeeper and
     /// clients dating from release 3.3. The response must then omit its read-only byte too.
@@ -70,7 +70,7 @@ pub struct ConnectResponse {
 }
 
 impl ConnectResponse {
-    /// The response if the session has expired or the password is wrong.
+    /// The response sent when the session has expired or the password is wrong.
     #[must_use]
     pub const fn invalid(read_only: Option<bool>) -> Self {
         Self {

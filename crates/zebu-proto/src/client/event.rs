@@ -2,7 +2,7 @@
 
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 
-/// Type of a watch event.
+/// Watch event type.
 ///
 /// Source: `org.apache.zookeeper.Watcher.Event.EventType`, without the types that only clients generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,12 +14,12 @@ pub enum EventType {
     NodeChildrenChanged = 4,
 }
 
-/// The record of a watch notification. It follows a reply header with xid −1.
+/// A watch notification record. It follows a reply header with xid −1.
 ///
 /// Source: `org.apache.zookeeper.proto.WatcherEvent`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchedEvent<'a> {
-    /// The type of the event.
+    /// The event type.
     pub event: EventType,
     /// The node's path.
     pub path: &'a str,

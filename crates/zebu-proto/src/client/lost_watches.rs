@@ -1,5 +1,5 @@
-//! Reads, one by one, the paths in a `SetWatches` or `SetWatches2` request. A client sends this request after it has
-//! reconnected, to register its watches again.
+//! Iterates over the paths in a `SetWatches` or `SetWatches2` request. A client sends this request after reconnecting,
+//! to re-register its watches.
 //!
 //! Such a request may contain hundreds of thousands of paths. The server handles them in batches, and must avoid
 //! decoding the whole request again for each batch.
@@ -9,7 +9,7 @@ use alloc::borrow::Cow;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader};
 use crate::{OpCode, Zxid};
 
-/// The kind of a watch that a client had before it lost its connection.
+/// The kind of watch that a client had before losing its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostWatch {
     /// A data watch, set by getData or by exists on an existing node.
@@ -36,7 +36,7 @@ const LISTS: [(LostWatch, &str); 5] = [
 /// The position of the next path in a request. The default is the first path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostWatchesPosition {
-    /// Number of bytes of the record that have been read.
+    /// Number of record bytes read so far.
     offset: usize,
     /// Number of lists whose length has been read.
     lists: usize,
@@ -75,7 +75,7 @@ impl<'a> LostWatches<'a> {
         self.position
     }
 
-    /// Returns the next path with the kind of its watch, or `None` after the last one.
+    /// Returns the next path and its watch kind, or `None` after the last one.
     ///
     /// # Errors
     /// If the record ends early, a length is out of range, or a list or path is null.
@@ -97,7 +97,7 @@ impl<'a> LostWatches<'a> {
         Ok(Some((kind, path)))
     }
 
-    /// Reads all remaining paths.
+    /// Validates all remaining paths by reading them.
     ///
     /// # Errors
     /// Same as [`LostWatches::next_path`].

@@ -79,7 +79,7 @@ impl MultiOp<'_> {
         matches!(self, Self::GetData { .. } | Self::GetChildren { .. })
     }
 
-    /// The operation's number.
+    /// The element's opcode.
     #[must_use]
     pub const fn op(&self) -> OpCode {
         match self {
@@ -116,7 +116,7 @@ impl MultiOp<'_> {
 /// The elements in a multi (all writes) or in a multiRead (all reads).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MultiRequest<'a> {
-    /// The elements, in the order of the request.
+    /// The elements, in request order.
     pub ops: Vec<MultiOp<'a>>,
 }
 

@@ -8,7 +8,7 @@ use crate::{ErrorCode, Xid, Zxid};
 /// Source: `org.apache.zookeeper.proto.ReplyHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyHeader {
-    /// The xid of the request, or one of the special values of [`Xid`].
+    /// The request's xid, or one of the special [`Xid`] values.
     pub xid: Xid,
     /// Zxid of the last transaction that the server had applied when it built the reply.
     pub zxid: Zxid,
@@ -20,13 +20,13 @@ impl ReplyHeader {
     /// Size on the wire, in bytes.
     pub const BYTES: usize = 16;
 
-    /// The header of a successful reply.
+    /// Creates a header for a successful reply.
     #[must_use]
     pub const fn ok(xid: Xid, zxid: Zxid) -> Self {
         Self { xid, zxid, err: 0 }
     }
 
-    /// The header of an error reply.
+    /// Creates a header for an error reply.
     #[must_use]
     pub const fn error(xid: Xid, zxid: Zxid, error: ErrorCode) -> Self {
         Self {

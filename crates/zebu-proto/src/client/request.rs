@@ -13,7 +13,7 @@ use crate::{OpCode, RequestedAcl, Xid, Zxid};
 /// Source: `org.apache.zookeeper.proto.RequestHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The request number that the client chose.
+    /// The client-assigned request id.
     pub xid: Xid,
     /// The opcode. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
     pub op: i32,
@@ -44,11 +44,11 @@ impl RequestHeader {
 /// A complete client request, borrowed from the read buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestFrame<'a> {
-    /// The request number that the client chose.
+    /// The client-assigned request id.
     pub xid: Xid,
     /// The opcode. Not validated: [`OpCode::from_i32`] returns `None` if it is unknown.
     pub op: i32,
-    /// The record of the request.
+    /// The serialized request record.
     pub body: &'a [u8],
     /// The whole frame, including its length field.
     pub whole: &'a [u8],
@@ -92,7 +92,7 @@ impl<'a> RequestFrame<'a> {
         })
     }
 
-    /// Length of the frame in bytes, without its length field. Size limits apply to this number.
+    /// Frame length in bytes, excluding the length prefix. Size limits apply to this value.
     #[must_use]
     pub const fn bytes(&self) -> usize {
         self.whole.len() - 4
@@ -125,7 +125,7 @@ pub struct CreateRequest<'a> {
 }
 
 impl<'a> CreateRequest<'a> {
-    /// Reads the record of operation `op`.
+    /// Reads the request record for operation `op`.
     ///
     /// # Errors
     /// If the record ends early, a length is out of range, or the path is null.
@@ -159,7 +159,7 @@ impl<'a> CreateRequest<'a> {
     }
 }
 
-/// The watches that a client re-registers after it has reconnected.
+/// The watches that a client re-registers after reconnecting.
 ///
 /// Source: `org.apache.zookeeper.proto.SetWatches`, `SetWatches2`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -168,7 +168,7 @@ pub struct SetWatches<'a> {
     pub relative_zxid: Zxid,
     /// Paths with a data watch, set by a `getData` request or by an `exists` request for an existing node.
     pub data: Vec<Cow<'a, str>>,
-    /// Paths of missing nodes on which an `exists` request has set a watch.
+    /// Paths of nonexistent nodes watched by an `exists` request.
     pub exist: Vec<Cow<'a, str>>,
     /// Paths with a child watch, set by a `getChildren` request.
     pub child: Vec<Cow<'a, str>>,
@@ -210,7 +210,7 @@ pub enum AddWatchMode {
     PersistentRecursive,
 }
 
-/// The type of watch to which a checkWatches or removeWatches request applies.
+/// The watch type that a checkWatches or removeWatches request applies to.
 ///
 /// Source: `org.apache.zookeeper.Watcher.WatcherType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,7 +224,7 @@ pub enum WatcherType {
 }
 
 impl WatcherType {
-    /// Returns the type with this number.
+    /// Returns the watch type with this numeric code.
     #[must_use]
     pub const fn from_i32(kind: i32) -> Option<Self> {
         Some(match kind {
@@ -320,7 +320,8 @@ pub enum Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Reads the record of operation `op`, which must be one that clients may send. Bytes after the record are ignored.
+    /// Reads the request record for `op`, which must be an operation that clients may send. Bytes after the record are
+    /// ignored.
     ///
     /// # Errors
     /// If the record ends early, a length is out of range, or a path is null.

@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use thiserror::Error;
 
-/// The bytes are not a valid record. The fault lies with the program that produced them.
+/// The input is not a valid record. This indicates a fault in the program that produced it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{kind} in {field}, at byte {offset} of the record")]
 pub struct DecodeError {
@@ -21,7 +21,7 @@ pub struct DecodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeErrorKind {
-    /// The record ends inside a field. When reading a stream, wait for more bytes.
+    /// The input ends partway through a field. When reading a stream, wait for more bytes.
     #[error("record ends early")]
     Short,
     /// A length is below −1 or above the reader's limit.
@@ -78,7 +78,7 @@ impl<'a> Reader<'a> {
         self.offset == self.bytes.len()
     }
 
-    /// Creates an error about `field` at the current offset.
+    /// Creates an error for `field` at the current offset.
     #[must_use]
     pub const fn error(&self, field: &'static str, kind: DecodeErrorKind) -> DecodeError {
         DecodeError {

@@ -9,7 +9,7 @@ pub trait Write {
     /// Appends bytes.
     fn put(&mut self, bytes: &[u8]);
 
-    /// Appends the bytes of a value, or nothing for the null value. Implementations may keep a reference to the value
+    /// Appends a value's bytes, or nothing for the null value. Implementations may keep a reference to the value
     /// instead of copying the bytes.
     fn put_shared(&mut self, value: &Value) {
         self.put(value.as_bytes());
@@ -44,7 +44,7 @@ pub trait Write {
     /// Writes a length or a count.
     ///
     /// # Panics
-    /// If `len` is above `i32::MAX`. No record gets this long, because all inputs have far lower limits.
+    /// If `len` exceeds `i32::MAX`. No record is ever this long, because all inputs have far lower limits.
     fn length(&mut self, len: usize) {
         self.int(i32::try_from(len).expect("all inputs are far shorter"));
     }

@@ -5,12 +5,12 @@ use alloc::string::{String, ToString};
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
 
-/// An unresolved host and a port. Formatted as in Java ZooKeeper: IPv6 addresses are in brackets, with all eight groups
+/// An unresolved host and a port. Formatted as in Java ZooKeeper: IPv6 addresses are bracketed, with all eight groups
 /// written out.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct HostPort {
     /// A host name or an IP address, without brackets. [`HostPort::new`] shortens IPv6 addresses, so that equal
-    /// addresses are equal strings.
+    /// addresses compare equal as strings.
     pub host: String,
     /// The port.
     pub port: u16,
@@ -112,7 +112,7 @@ pub(super) fn split_host(text: &str) -> Option<(&str, &str)> {
     (!host.is_empty() && host.chars().all(stands_for_itself)).then_some((host, rest))
 }
 
-/// Characters that are invalid in host names and would change the meaning of a written configuration: brackets,
+/// Characters that are invalid in host names and would change the meaning of a serialized configuration: brackets,
 /// separators and the escape character. Java ZooKeeper accepts them and then fails to resolve the host.
 const FOREIGN: [char; 5] = ['[', ']', '|', ';', '\\'];
 

@@ -9,12 +9,12 @@ use super::HostPort;
 use crate::Sid;
 use crate::jute::{Reader, Write};
 
-/// Maximum length of the addresses in an initial message, in bytes.
+/// Maximum length of an initial message's address list, in bytes.
 ///
 /// Source: `QuorumCnxManager.maxBuffer`.
 pub const INITIAL_ADDRESS_BYTES_MAX: usize = 2048;
 
-/// Identifies the server that opened a connection to an election port, and contains that server's election addresses.
+/// Identifies the server that opened a connection to an election port, and lists its election addresses.
 ///
 /// | field | bytes |
 /// |---|---|
@@ -29,7 +29,7 @@ pub const INITIAL_ADDRESS_BYTES_MAX: usize = 2048;
 /// Source: `QuorumCnxManager.startConnection`, `InitialMessage.parse`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialMessage {
-    /// The format of the message.
+    /// The message format.
     pub version: ConnectionVersion,
     /// The sender.
     pub sid: Sid,
@@ -50,20 +50,20 @@ pub enum ConnectionVersion {
 }
 
 impl ConnectionVersion {
-    /// The number of [`ConnectionVersion::V1`].
+    /// The on-the-wire version number for [`ConnectionVersion::V1`].
     pub const V1_NUMBER: i64 = -65_536;
-    /// The number of [`ConnectionVersion::V2`].
+    /// The on-the-wire version number for [`ConnectionVersion::V2`].
     pub const V2_NUMBER: i64 = -65_535;
 }
 
-/// The reason why an initial message is invalid. The connection must be closed.
+/// Why an initial message is invalid. The connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum InitialMessageError {
     /// An unknown version: the peer is a newer server, or not a ZooKeeper server.
     #[error("unknown protocol version {0} in the initial message of an election connection")]
     Version(i64),
-    /// The length of the addresses is out of range.
+    /// The address list's length is out of range.
     #[error(
         "length {0} of the addresses in the initial message of an election connection, allowed: 1 to {INITIAL_ADDRESS_BYTES_MAX}"
     )]
@@ -134,7 +134,7 @@ impl InitialMessage {
     }
 }
 
-/// Parses addresses separated by vertical bars. Empty parts at the end are ignored, as in Java.
+/// Parses a `|`-separated address list. Trailing empty parts are ignored, as in Java.
 fn addresses(text: &str) -> Result<Vec<HostPort>, InitialMessageError> {
     let text = text.trim_end_matches('|');
     if text.is_empty() {

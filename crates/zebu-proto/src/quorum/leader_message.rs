@@ -10,7 +10,7 @@ use crate::{Epoch, SessionId, Sid, Zxid};
 
 /// A message to a learner. Transactions and configurations remain serialized, as bytes of type `B`.
 ///
-/// Each description starts with the name of the packet type in Java ZooKeeper.
+/// Each variant's description starts with Java ZooKeeper's name for the packet type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderMessage<B> {
     /// LEADERINFO: the proposed epoch, in reply to FOLLOWERINFO or OBSERVERINFO.
@@ -30,12 +30,12 @@ pub enum LeaderMessage<B> {
         /// The last transaction that the learner keeps.
         zxid: Zxid,
     },
-    /// SNAP: a snapshot of the tree follows in the stream, see [`super::SnapshotStream`].
+    /// SNAP: a snapshot of the tree follows in the stream; see [`super::SnapshotStream`].
     Snap {
         /// The snapshot contains all transactions up to this one, and possibly later ones.
         zxid: Zxid,
     },
-    /// NEWLEADER: the learner has received the initial history of the new epoch.
+    /// NEWLEADER: the learner has received the new epoch's initial history.
     NewLeader {
         /// The epoch.
         epoch: Epoch,
@@ -43,41 +43,41 @@ pub enum LeaderMessage<B> {
         /// null or a single byte.
         config: Option<B>,
     },
-    /// UPTODATE: a quorum follows the leader, and the learner may serve clients.
+    /// UPTODATE: a quorum is following the leader, and the learner may serve clients.
     UpToDate,
     /// PROPOSAL: a transaction that the learner must log and acknowledge.
     Proposal {
-        /// The zxid of the transaction.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// The transaction, see [`crate::txn`].
+        /// The serialized transaction; see [`crate::txn`].
         txn: B,
     },
     /// COMMIT: the learner applies its oldest logged proposal.
     Commit {
-        /// The zxid of the proposal.
+        /// The proposal's zxid.
         zxid: Zxid,
     },
     /// COMMITANDACTIVATE: like COMMIT, but for a configuration change.
     CommitAndActivate {
-        /// The zxid of the proposal.
+        /// The proposal's zxid.
         zxid: Zxid,
         /// The server that should lead under the new configuration.
         leader: Sid,
     },
     /// INFORM: proposal and commit in one packet, for observers.
     Inform {
-        /// The zxid of the transaction.
+        /// The transaction's zxid.
         zxid: Zxid,
-        /// The transaction, see [`crate::txn`].
+        /// The serialized transaction; see [`crate::txn`].
         txn: B,
     },
     /// INFORMANDACTIVATE: like INFORM, but for a configuration change.
     InformAndActivate {
-        /// The zxid of the transaction.
+        /// The transaction's zxid.
         zxid: Zxid,
         /// The server that should lead under the new configuration.
         leader: Sid,
-        /// The transaction, see [`crate::txn`].
+        /// The serialized transaction; see [`crate::txn`].
         txn: B,
     },
     /// PING: the leader's heartbeat.
@@ -92,7 +92,7 @@ pub enum LeaderMessage<B> {
         /// Whether the session exists.
         valid: bool,
     },
-    /// SYNC: the oldest pending sync request of the learner is complete.
+    /// SYNC: the learner's oldest pending sync request is complete.
     Sync,
 }
 
@@ -174,7 +174,7 @@ impl<B> LeaderMessage<B> {
         })
     }
 
-    /// Creates LEADERINFO with the current protocol version.
+    /// Creates a LEADERINFO message with the current protocol version.
     #[must_use]
     pub const fn leader_info(epoch: Epoch) -> Self {
         Self::LeaderInfo {
@@ -183,7 +183,7 @@ impl<B> LeaderMessage<B> {
         }
     }
 
-    /// The type of this message's packet.
+    /// This message's packet type.
     #[must_use]
     pub const fn packet_type(&self) -> PacketType {
         match self {
@@ -204,7 +204,7 @@ impl<B> LeaderMessage<B> {
         }
     }
 
-    /// Returns the transaction in this message, if any, with the zxid from the message.
+    /// Returns this message's zxid and transaction, if it carries one.
     #[must_use]
     pub const fn transaction(&self) -> Option<(Zxid, &B)> {
         match self {

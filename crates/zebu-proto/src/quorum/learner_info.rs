@@ -1,10 +1,10 @@
-//! The data of a learner's first packet.
+//! The payload of a learner's first packet.
 
 use super::{ConfigVersion, PROTOCOL_VERSION};
 use crate::Sid;
 use crate::jute::{DecodeError, Reader, Write};
 
-/// The data of FOLLOWERINFO and OBSERVERINFO: 20 bytes, or 12 from servers older than 3.5.
+/// The FOLLOWERINFO and OBSERVERINFO payload: 20 bytes, or 12 from servers older than 3.5.
 ///
 /// Source: `org.apache.zookeeper.server.quorum.LearnerInfo`, `LearnerHandler.run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl LearnerInfo {
     /// The protocol version that Java ZooKeeper assumes if the field is absent.
     const PROTOCOL_VERSION_ABSENT: i32 = 1;
 
-    /// Creates the data that current servers send.
+    /// Creates the payload that current servers send.
     #[must_use]
     pub const fn new(sid: Sid, config_version: ConfigVersion) -> Self {
         Self {
@@ -32,10 +32,10 @@ impl LearnerInfo {
         }
     }
 
-    /// Reads the data. Bytes after the last complete field are ignored, as in Java.
+    /// Reads the payload. Bytes after the last complete field are ignored, as in Java.
     ///
     /// # Errors
-    /// If the data is too short for a sid.
+    /// If the payload is too short to hold a server id.
     pub fn decode(data: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(data);
         let sid = Sid(reader.long("serverid of LearnerInfo")?);
@@ -50,7 +50,7 @@ impl LearnerInfo {
         })
     }
 
-    /// Appends the data.
+    /// Appends the payload.
     pub fn encode(&self, out: &mut impl Write) {
         out.long(self.sid.0);
         out.int(self.protocol_version);

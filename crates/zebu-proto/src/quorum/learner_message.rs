@@ -7,7 +7,7 @@ use super::{LearnerInfo, PacketType, QuorumPacket};
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Epoch, Id, SessionId, Xid, Zxid};
 
-/// Value of the zxid field in packets that contain no zxid.
+/// Placeholder for the zxid field in packets that carry no zxid.
 const NO_ZXID: Zxid = Zxid(-1);
 
 /// A session whose client has been active since the last ping.
@@ -26,21 +26,21 @@ impl SessionTouch {
 
 /// A message from a follower or observer. Requests remain serialized, as bytes of type `B`.
 ///
-/// Each description starts with the name of the packet type in Java ZooKeeper.
+/// Each variant's description starts with Java ZooKeeper's name for the packet type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LearnerMessage<B> {
-    /// FOLLOWERINFO: the first packet of a server that votes or wants to become a voter.
+    /// FOLLOWERINFO: the first packet from a server that is a voter or wants to become one.
     FollowerInfo {
         /// The highest epoch that the learner has accepted from a leader.
         accepted_epoch: Epoch,
-        /// The server id and versions of the learner.
+        /// The learner's server id, protocol version and configuration version.
         info: LearnerInfo,
     },
-    /// OBSERVERINFO: the first packet of an observer.
+    /// OBSERVERINFO: the first packet from an observer.
     ObserverInfo {
         /// The highest epoch that the learner has accepted from a leader.
         accepted_epoch: Epoch,
-        /// The server id and versions of the learner.
+        /// The learner's server id, protocol version and configuration version.
         info: LearnerInfo,
     },
     /// ACKEPOCH: the reply to LEADERINFO.
@@ -54,7 +54,7 @@ pub enum LearnerMessage<B> {
     /// ACK: all transactions up to this one are durable on the learner. An ACK with the zxid that starts an epoch
     /// acknowledges NEWLEADER and the whole history before it. The learner sends this ACK again after UPTODATE.
     Ack {
-        /// The transaction, or the start of the epoch.
+        /// The acknowledged transaction's zxid, or the zxid that starts the epoch.
         zxid: Zxid,
     },
     /// PING: the reply to the leader's ping.
@@ -64,7 +64,7 @@ pub enum LearnerMessage<B> {
         /// The sessions that have been active since the last ping.
         sessions: Vec<SessionTouch>,
     },
-    /// REVALIDATE: asks whether the session of a reconnected client still exists.
+    /// REVALIDATE: asks whether a reconnected client's session still exists.
     Revalidate {
         /// The session.
         session: SessionId,
@@ -98,7 +98,7 @@ impl<'a> LearnerMessage<&'a [u8]> {
 }
 
 impl<B> LearnerMessage<B> {
-    /// Creates OBSERVERINFO or FOLLOWERINFO.
+    /// Creates an OBSERVERINFO or FOLLOWERINFO message.
     #[must_use]
     pub const fn info(is_observer: bool, accepted_epoch: Epoch, info: LearnerInfo) -> Self {
         if is_observer {
@@ -169,7 +169,7 @@ impl<B> LearnerMessage<B> {
         })
     }
 
-    /// The type of this message's packet.
+    /// This message's packet type.
     #[must_use]
     pub const fn packet_type(&self) -> PacketType {
         match self {

@@ -1,6 +1,6 @@
-//! The protocols between the servers of an ensemble.
+//! The protocols that ensemble members use to talk to each other.
 //!
-//! Each server has two ports with different protocols:
+//! Each server has two ports, each with its own protocol:
 //!
 //! | port | carries | start at |
 //! |---|---|---|
@@ -34,6 +34,6 @@ pub use notification::{ELECTION_FRAME_BYTES_MAX, Notification, PeerEpoch, PeerSt
 pub use packet::{AUTHINFO_BYTES_MAX, PacketType, QuorumPacket};
 pub use snapshot_stream::{SNAPSHOT_SIGNATURE, SnapshotPart, SnapshotStream};
 
-/// The version of the protocol between learners and leaders: Zab 1.0, in use since release 3.4. [`LearnerInfo`] and
-/// LEADERINFO contain this number. Lower numbers denote older protocols without LEADERINFO and ACKEPOCH.
+/// The learner-leader protocol version: Zab 1.0, in use since release 3.4. [`LearnerInfo`] and LEADERINFO carry this
+/// number. Lower numbers denote older protocols without LEADERINFO and ACKEPOCH.
 pub const PROTOCOL_VERSION: i32 = 0x1_0000;

@@ -1,4 +1,4 @@
-//! Notifications on the election port. They contain the servers' votes.
+//! Election port notifications, which carry the servers' votes.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -6,7 +6,7 @@ use core::fmt;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write, begin_frame, end_frame};
 use crate::{Epoch, Sid, Zxid};
 
-/// Maximum length of a frame on the election port in bytes, without the length field.
+/// Maximum frame length on the election port, in bytes, excluding the length prefix.
 ///
 /// Source: `QuorumCnxManager.PACKETMAXSIZE`.
 pub const ELECTION_FRAME_BYTES_MAX: usize = 512 * 1024;
@@ -21,16 +21,16 @@ const HEAD_BYTES: usize = 44;
 pub enum PeerState {
     /// The server is looking for a leader.
     Looking,
-    /// The server follows a leader, with or without the right to vote.
+    /// The server is following a leader, as either a voter or a non-voter.
     Following,
-    /// The server leads, or is about to lead.
+    /// The server is the leader, or is about to become the leader.
     Leading,
-    /// The server observes a leader.
+    /// The server is observing a leader.
     Observing,
 }
 
 impl PeerState {
-    /// Returns the state with this number.
+    /// Returns the state with this numeric code.
     #[must_use]
     pub const fn from_i32(code: i32) -> Option<Self> {
         Some(match code {
@@ -42,7 +42,7 @@ impl PeerState {
         })
     }
 
-    /// The state's number.
+    /// The state's numeric code.
     #[must_use]
     pub const fn code(self) -> i32 {
         match self {
@@ -54,7 +54,7 @@ impl PeerState {
     }
 }
 
-/// The round of an election (Java: election epoch, logical clock). Each server process counts its rounds from 1.
+/// An election round (in Java: election epoch or logical clock). Each server process numbers its rounds from 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub i64);
 
@@ -64,7 +64,7 @@ impl fmt::Display for Round {
     }
 }
 
-/// The epoch of the proposed leader in a vote: its current epoch, or [`PeerEpoch::NONE`].
+/// The epoch in a vote: the proposed leader's current epoch, or [`PeerEpoch::NONE`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerEpoch(pub i64);
 
@@ -98,22 +98,23 @@ impl fmt::Display for PeerEpoch {
 /// | 40 | configuration | int length, then its text, see [`super::QuorumConfig`]; from version 2 on |
 /// | after the text | change | a second configuration in the same format, not known to be committed; absent if there is none |
 ///
-/// Only zebu sends the second configuration. Java ZooKeeper ignores everything after the first configuration.
+/// Only zebu sends the second configuration (`change`). Java ZooKeeper ignores everything after the first
+/// configuration.
 ///
-/// A non-voting server sends `i64::MIN` as the [`Sid`], [`Zxid`] and epoch of the proposed leader.
+/// A non-voting server sends `i64::MIN` as the proposed leader's [`Sid`], [`Zxid`] and epoch.
 ///
 /// Source: `FastLeaderElection.buildMsg`, `FastLeaderElection.Messenger.WorkerReceiver.run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notification<'a> {
-    /// The state of the sender.
+    /// The sender's state.
     pub state: PeerState,
-    /// The server that the sender votes for or follows.
+    /// The server that the sender is voting for or following.
     pub leader: Sid,
-    /// The last zxid of the proposed leader.
+    /// The proposed leader's last zxid.
     pub zxid: Zxid,
-    /// The election round of the sender.
+    /// The sender's election round.
     pub round: Round,
-    /// The epoch of the proposed leader. If the message has no epoch field, the epoch is taken from the zxid.
+    /// The proposed leader's epoch. Taken from the zxid if the message has no epoch field.
     pub peer_epoch: PeerEpoch,
     /// The message's version; 0 in the 28-byte and 40-byte formats.
     pub version: i32,
@@ -128,11 +129,11 @@ impl<'a> Notification<'a> {
     /// The version that every server since 3.5 sends.
     pub const VERSION: i32 = 2;
 
-    /// Reads the payload of a frame. Bytes after the last field are ignored.
+    /// Reads a frame's payload. Bytes after the last field are ignored.
     ///
     /// # Errors
-    /// If the payload is too short, the state is unknown or the length of the configuration is out of range. In these
-    /// cases, Java ZooKeeper drops the message but keeps the connection.
+    /// If the payload is too short, the state is unknown, or the configuration length is out of range. In these cases,
+    /// Java ZooKeeper drops the message but keeps the connection open.
     pub fn decode(payload: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(payload);
         let unknown = reader.clone();
@@ -140,7 +141,7 @@ impl<'a> Notification<'a> {
         let leader = Sid(reader.long("leader")?);
         let zxid = Zxid(reader.long("zxid")?);
         let round = Round(reader.long("electionEpoch")?);
-        // The shift preserves the sign: servers without a vote send `i64::MIN`, and their epoch must remain negative.
+        // The shift preserves the sign: non-voting servers send `i64::MIN`, and their epoch must remain negative.
         let mut peer_epoch = PeerEpoch(zxid.0 >> 32);
         let mut version = 0;
         let (mut config, mut change) = (None, None);

@@ -15,7 +15,7 @@ const HEAD_BYTES: usize = 12;
 /// Minimum length of an identity, in bytes: two length fields.
 const ID_BYTES_MIN: usize = 8;
 
-/// The type of a packet.
+/// A quorum packet type.
 ///
 /// Source: the constants of `org.apache.zookeeper.server.quorum.Leader`, with the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,7 +43,7 @@ pub enum PacketType {
 }
 
 impl PacketType {
-    /// All types, ordered by number.
+    /// All packet types, in numeric order.
     pub const ALL: [Self; 19] = [
         Self::Request,
         Self::Proposal,
@@ -66,14 +66,14 @@ impl PacketType {
         Self::InformAndActivate,
     ];
 
-    /// Returns the type with this number.
+    /// Returns the packet type with this numeric code.
     #[must_use]
     pub fn from_i32(code: i32) -> Option<Self> {
         let index = usize::try_from(code).ok()?.checked_sub(1)?;
         Self::ALL.get(index).copied()
     }
 
-    /// The type's number.
+    /// The packet type's numeric code.
     #[must_use]
     pub const fn code(self) -> i32 {
         self as i32
@@ -106,14 +106,15 @@ impl PacketType {
     }
 }
 
-/// A packet on the quorum port. It has at least 20 bytes and no length prefix.
+/// A packet on the quorum port. It is at least 20 bytes long and has no length prefix.
 ///
 /// Source: `org.apache.zookeeper.server.quorum.QuorumPacket`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumPacket<'a> {
     /// The packet type code. Not validated: [`PacketType::from_i32`] returns `None` if it is unknown.
     pub kind: i32,
-    /// The zxid of a transaction or of the start of an epoch, depending on the type. Some types do not use this field.
+    /// Depending on the packet type, a transaction's zxid or the zxid that starts an epoch. Some types do not use this
+    /// field.
     pub zxid: Zxid,
     /// The packet's data, in a format that depends on the type; `None` for null.
     pub data: Option<&'a [u8]>,
@@ -125,8 +126,8 @@ impl<'a> QuorumPacket<'a> {
     /// Reads the packet at the start of the received bytes. Returns the packet and its length, or `None` if more bytes
     /// are needed.
     ///
-    /// `data_bytes_max` limits the data and each string. Java ZooKeeper uses the sum of `jute.maxbuffer` and
-    /// `zookeeper.jute.maxbuffer.extrasize`.
+    /// `data_bytes_max` caps the length of the packet data and of each string. Java ZooKeeper uses the sum of
+    /// `jute.maxbuffer` and `zookeeper.jute.maxbuffer.extrasize`.
     ///
     /// # Errors
     /// If a length is out of range, the identities are longer than [`AUTHINFO_BYTES_MAX`], or a part of an identity is
@@ -156,7 +157,7 @@ impl<'a> QuorumPacket<'a> {
         encode_authinfo(out, self.authinfo.as_deref());
     }
 
-    /// Creates an error about the packet's data or type.
+    /// Creates an error for a problem with the packet's data or type.
     pub(super) fn error(&self, field: &'static str, kind: DecodeErrorKind) -> DecodeError {
         let offset = match kind {
             DecodeErrorKind::Unknown(_) => 0,

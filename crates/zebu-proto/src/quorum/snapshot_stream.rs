@@ -19,9 +19,9 @@ pub enum SnapshotPart<'a> {
         /// The session's timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// An entry of the ACL table.
+    /// An entry in the ACL table.
     Acl {
-        /// The key by which nodes refer to the list.
+        /// The key that nodes use to refer to this ACL.
         key: i64,
         /// The list.
         list: AclList,
@@ -32,8 +32,8 @@ pub enum SnapshotPart<'a> {
     End,
 }
 
-/// Decodes the snapshot that follows a SNAP packet. The snapshot has no length prefix. It has the format of a snapshot
-/// file without header and seals (see [`crate::snapshot`]), followed by [`SNAPSHOT_SIGNATURE`].
+/// Decodes the snapshot that follows a SNAP packet. The snapshot has no length prefix. It uses the snapshot file
+/// format, minus the header and seals (see [`crate::snapshot`]), and is followed by [`SNAPSHOT_SIGNATURE`].
 ///
 /// The tree may change while the leader writes the snapshot. The proposals that follow the snapshot make it consistent.
 ///
@@ -57,8 +57,8 @@ enum Expected {
 }
 
 impl SnapshotStream {
-    /// Creates a decoder for a new snapshot. `record_bytes_max` limits each data field, string and ACL; Java ZooKeeper
-    /// uses the sum of `jute.maxbuffer` and `zookeeper.jute.maxbuffer.extrasize`.
+    /// Creates a decoder for a new snapshot. `record_bytes_max` caps the length of each data field, string and ACL;
+    /// Java ZooKeeper uses the sum of `jute.maxbuffer` and `zookeeper.jute.maxbuffer.extrasize`.
     #[must_use]
     pub const fn new(record_bytes_max: usize) -> Self {
         Self {
@@ -190,7 +190,7 @@ mod tests {
         bytes
     }
 
-    /// Decodes all parts. On failure, returns the number of bytes decoded before the error, and the error.
+    /// Decodes all parts. On failure, returns the number of bytes decoded so far along with the error.
     fn parts(bytes: &[u8]) -> Result<Vec<SnapshotPart<'_>>, (usize, DecodeError)> {
         let mut stream = SnapshotStream::new(RECORD_BYTES_MAX);
         let mut parts = Vec::new();

@@ -1,4 +1,4 @@
-//! The bodies of transactions.
+//! Transaction bodies.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -7,7 +7,7 @@ use super::TxnDigest;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{AclList, OpCode, Value};
 
-/// The kind of a create transaction. Each kind has its own type number and record.
+/// The kind of create transaction. Each kind has its own type number and record format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreateTxnKind {
     /// A node created by `create`, type 1; persistent or ephemeral.
@@ -22,7 +22,7 @@ pub enum CreateTxnKind {
     },
     /// A container, type 19.
     Container,
-    /// A node with a time to live, type 21.
+    /// A TTL node, type 21.
     Ttl {
         /// Time to live in milliseconds.
         ttl_ms: i64,
@@ -30,7 +30,7 @@ pub enum CreateTxnKind {
 }
 
 impl CreateTxnKind {
-    /// Returns the type of the create transaction, as an operation code.
+    /// Returns the opcode for this kind of create transaction.
     #[must_use]
     pub const fn op(self) -> OpCode {
         match self {
@@ -49,11 +49,11 @@ impl CreateTxnKind {
 pub struct CreateTxn {
     /// The kind of create.
     pub kind: CreateTxnKind,
-    /// Final path, including the suffix of a sequential node.
+    /// Final path, including any sequence number suffix.
     pub path: String,
     /// Data.
     pub data: Value,
-    /// Access control list, with `auth` entries replaced by the client's identities.
+    /// Access control list, with `auth` entries expanded to the client's identities.
     pub acl: AclList,
     /// The parent's stored `cversion` after this create. −1 if the record lacks this field, as in releases before 3.4.
     pub parent_cversion: i32,
@@ -70,7 +70,7 @@ pub enum Txn {
     Delete {
         path: String,
     },
-    /// `DeleteTxn`, type 20: removes a container, or a node whose time to live has passed.
+    /// `DeleteTxn`, type 20: removes a container, or a node whose TTL has expired.
     DeleteContainer {
         path: String,
     },
@@ -135,7 +135,7 @@ impl Txn {
         }
     }
 
-    /// Appends the record of the body.
+    /// Appends the transaction body.
     pub fn encode(&self, out: &mut impl Write) {
         match self {
             Self::Create(create) => {
@@ -324,9 +324,9 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
     Ok(elements)
 }
 
-/// Reads the optional list of paths. An optional digest follows, so 12 remaining bytes could be either a digest or a
-/// list with one four-byte path. The first integer distinguishes them: 2 is a digest version, and 1 is a list length. A
-/// list of two paths takes at least 14 bytes.
+/// Reads the optional path list. It may be followed by a digest, so if 12 bytes remain, they could be either a digest
+/// or a list containing one four-byte path. The first integer tells them apart: 2 is a digest version, and 1 is a list
+/// length. A two-path list takes at least 14 bytes.
 ///
 /// Empty paths would make the two cases ambiguous. No ephemeral node can have an empty path, so a list containing one
 /// is refused.
@@ -462,7 +462,7 @@ mod tests {
         assert!(TxnRecord::decode(&record(closed, true).to_vec()).is_err());
     }
 
-    /// A record from the log of a Java 3.8.0 ensemble.
+    /// A record from a Java 3.8.0 ensemble's log.
     #[test]
     fn a_create_session_matches_captured_bytes() {
         let hex = "010000113d57000000000000000000010000000 1000001a2086bd43afffffff600001770000000020000000051c6d660";

@@ -6,21 +6,21 @@ use super::Txn;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{OpCode, SessionId, WallMillis, Xid, Zxid};
 
-/// Origin, order and time of a transaction.
+/// A transaction's origin, order and timestamp.
 ///
 /// Source: `org.apache.zookeeper.txn.TxnHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnHeader {
     /// The client's session; [`SessionId::NONE`] for transactions created by the server itself.
     pub session: SessionId,
-    /// The client's request number.
+    /// The client's request id.
     pub cxid: Xid,
-    /// Zxid of the transaction, which determines its order.
+    /// The transaction's zxid, which determines its order.
     pub zxid: Zxid,
     /// The leader's wall-clock time when it proposed the transaction. Becomes the `ctime` or `mtime` of the affected
     /// nodes.
     pub time: WallMillis,
-    /// Type of the body.
+    /// The transaction type, which determines the body's format.
     pub op: OpCode,
 }
 
@@ -94,16 +94,16 @@ impl TxnDigest {
 /// transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnRecord {
-    /// Origin, order and time.
+    /// The transaction's origin, order and timestamp.
     pub header: TxnHeader,
     /// The change.
     pub txn: Txn,
-    /// Digest of the tree after the transaction. Error transactions have no digest.
+    /// The tree digest after the transaction. Error transactions have no digest.
     pub digest: Option<TxnDigest>,
 }
 
 impl TxnRecord {
-    /// Appends header, body and digest.
+    /// Appends the header, body and digest.
     pub fn encode(&self, out: &mut impl Write) {
         self.header.encode(out);
         self.txn.encode(out);

@@ -1,4 +1,4 @@
-//! Checks the messages between the servers of an ensemble, on the election port and the quorum port.
+//! Checks the messages that ensemble members exchange on the election and quorum ports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use super::fixture::{Between, Port, each_release_between, hex};
 /// Length limit for decoding. All data in the fixture is shorter.
 const DATA_BYTES_MAX: usize = 1000;
 
-/// A message on the quorum port. The sender determines whether it is decoded as a leader's or a learner's message.
+/// A message on the quorum port. It is decoded as a leader or learner message, depending on who sent it.
 enum QuorumMessage<'a> {
     Learner(LearnerMessage<&'a [u8]>),
     Leader(LeaderMessage<&'a [u8]>),
@@ -47,7 +47,7 @@ impl Between {
     }
 }
 
-/// The messages that two servers exchanged in a step, in both directions.
+/// Returns the messages that two servers exchanged, in either direction, during the recorded step `name`.
 fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'a Between> {
     let pair = BTreeSet::from([Sid(one), Sid(other)]);
     messages
@@ -56,8 +56,8 @@ fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'
         .collect()
 }
 
-/// Returns the message of this kind that `sender` sent to `receiver` in a step. If there are several, they must be
-/// equal.
+/// Returns the message of this kind that `sender` sent to `receiver` during the recorded step `name`. If there are
+/// several, they must be equal.
 fn only<'a>(messages: &'a [Between], name: &str, sender: i64, receiver: i64, kind: &str) -> &'a Between {
     let mut found = messages.iter().filter(|message| {
         (message.step, message.kind) == (name, kind)
@@ -323,8 +323,8 @@ fn votes_contain_state_and_candidate() {
     });
 }
 
-/// Returns the types of the messages in the first handshake between two servers in a step, in order. The handshake ends
-/// with UPTODATE. Omits pings.
+/// Returns the sequence of message types in the first handshake between two servers during the recorded step `name`,
+/// omitting pings. The handshake ends with UPTODATE.
 fn handshake(messages: &[Between], name: &str, learner: i64, leader: i64) -> Vec<&'static str> {
     let kinds: Vec<_> = step(messages, name, learner, leader)
         .into_iter()
@@ -453,7 +453,7 @@ fn requests_are_forwarded_with_the_client_s_identities() {
         assert!(known.contains(&"super".to_owned()), "{known:?}");
         let (_, _, op, body, authinfo) = request("session/close", 4);
         assert_eq!((op, body, authinfo), (OpCode::CloseSession, vec![], Some(vec![ip])));
-        // The reply to a sync has an empty body.
+        // A sync reply has an empty body.
         let sync = only(messages, "request/sync", 3, 1, "SYNC");
         assert_eq!(hex(&sync.bytes), "000000070000000000000000ffffffffffffffff");
     });

@@ -27,7 +27,7 @@ pub(crate) enum Direction {
     Reply,
 }
 
-/// A record with a name.
+/// A named record.
 pub(crate) struct Named {
     pub(crate) name: &'static str,
     pub(crate) bytes: Vec<u8>,
@@ -44,11 +44,11 @@ pub(crate) enum Setup {
     Secured,
 }
 
-/// The recording from one release.
+/// A recording made with one release.
 pub(crate) struct Run {
     pub(crate) release: Release,
     pub(crate) frames: Vec<Frame>,
-    /// The records of the transaction log. The counter in the first transaction's zxid is 1.
+    /// The transaction log records. The first transaction's zxid has counter 1.
     pub(crate) log: Vec<Named>,
     /// The sections of the standalone server's snapshot.
     pub(crate) snapshot: Vec<Named>,
@@ -75,7 +75,7 @@ pub(crate) enum Port {
     Quorum,
 }
 
-/// The contents of all fixture files of one kind: one file for each release.
+/// The contents of all fixture files of one kind, one file per release.
 macro_rules! texts {
     ($kind:literal) => {
         [
@@ -125,7 +125,7 @@ pub(crate) struct Config {
     pub(crate) quorums: Vec<u32>,
 }
 
-/// For each release, runs a check on the recorded configurations and on the results that Java code returned for them.
+/// For each release, runs a check on the recorded configurations and the Java results for them.
 pub(crate) fn each_release_of_configs(check: impl Fn(&[Config])) {
     for text in texts!("config") {
         let lines: Vec<_> = lines(text).collect();
@@ -154,7 +154,7 @@ pub(crate) fn each_release_of_configs(check: impl Fn(&[Config])) {
 }
 
 impl Run {
-    /// Id of the `n`-th session that was created in the recording, counted from 0.
+    /// Id of the `n`th session created in the recording, counting from 0.
     pub(crate) fn session(&self, n: i64) -> SessionId {
         SessionId(i64::from_be_bytes(self.log[0].bytes[..8].try_into().unwrap()) + n)
     }
@@ -167,7 +167,8 @@ impl Run {
         i64::from_be_bytes(record[20..28].try_into().unwrap())
     }
 
-    /// Metadata of a node without data or children, created by the transaction `created` and last changed by `changed`.
+    /// Metadata for a node with no data or children, created by transaction `created` and last modified by transaction
+    /// `changed`.
     pub(crate) fn stat(&self, created: i64, changed: i64) -> Stat {
         Stat {
             czxid: Zxid(created),
@@ -180,7 +181,7 @@ impl Run {
     }
 }
 
-/// The lines of a fixture, without comments.
+/// A fixture's lines, excluding comments.
 fn lines(text: &'static str) -> impl Iterator<Item = &'static str> {
     text.lines().filter(|line| !line.starts_with('#'))
 }
@@ -222,7 +223,7 @@ fn between(line: &'static str) -> Between {
     }
 }
 
-/// Parses a line whose first word is a name and whose last word is hexadecimal bytes.
+/// Parses a line whose first word is a name and whose last word is hex-encoded bytes.
 fn named(line: &'static str) -> Named {
     Named {
         name: line.split_once(' ').unwrap().0,
@@ -238,8 +239,7 @@ fn unhex(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// Formats bytes in hexadecimal, as in the fixture files, so that the output of a failed test can be searched for in
-/// those files.
+/// Formats bytes in hex, as the fixture files do, so that you can search those files for a failing test's output.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::new(), |mut text, byte| {
         write!(text, "{byte:02x}").unwrap();

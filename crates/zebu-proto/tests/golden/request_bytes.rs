@@ -7,7 +7,7 @@ use zebu_proto::client::{AddWatchMode, Request, SetWatches};
 use zebu_proto::jute::Write;
 use zebu_proto::{OpCode, RequestedAcl};
 
-/// Encodes the record of a request.
+/// Encodes a request record.
 pub(crate) fn encode(op: OpCode, request: &Request<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     match request {

@@ -10,7 +10,7 @@ fn part<'a>(run: &'a Run, name: &str) -> &'a [u8] {
     &run.snapshot.iter().find(|part| part.name == name).unwrap().bytes
 }
 
-/// Stored metadata of a node created by the transaction `created` and last changed by `changed`.
+/// Stored metadata for a node created by transaction `created` and last modified by transaction `changed`.
 fn stat(run: &Run, created: i64, changed: i64) -> StatPersisted {
     StatPersisted {
         czxid: Zxid(created),

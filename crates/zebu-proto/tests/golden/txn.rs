@@ -9,8 +9,8 @@ use super::fixture::{Run, Setup, each_release, hex};
 /// The identity of a user with the credentials `bob:pw`.
 const BOB: &str = "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=";
 
-/// Decodes the first log record of a step, compares it with the expected transaction, and re-encodes it. `session` is
-/// the index of the transaction's session, in creation order.
+/// Decodes the first log record from step `name`, compares it with the expected transaction, and re-encodes it.
+/// `session` is the index of the transaction's session, in creation order.
 #[track_caller]
 fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
     let bytes = &run.log.iter().find(|record| record.name == name).unwrap().bytes;
@@ -21,8 +21,8 @@ fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
         time: WallMillis(run.time(zxid)),
         op: txn.op(),
     };
-    // Error transactions have no digest. The digests of all other transactions depend on the time of the recording, so
-    // the expected digest is taken from the end of the record.
+    // Error transactions have no digest. All other digests depend on when the recording was made, so take the expected
+    // digest from the end of the record.
     let digest = (!matches!(txn, Txn::Error { .. })).then(|| TxnDigest {
         version: TxnDigest::VERSION,
         tree: u64::from_be_bytes(*bytes.last_chunk().unwrap()),
@@ -36,7 +36,7 @@ fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
     assert_eq!(TxnHeader::decode(&mut Reader::new(bytes)).unwrap(), header, "{name}");
 }
 
-/// A create of a node with the open ACL.
+/// Builds a create transaction for a node with the open ACL.
 fn create(kind: CreateTxnKind, path: &str, data: &[u8], parent_cversion: i32) -> Txn {
     Txn::Create(CreateTxn {
         kind,
@@ -240,7 +240,7 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         );
         let err = ErrorCode::NewConfigNoQuorum.code();
         check(run, "reconfig/no-quorum", 0, 5, 0x1_0000_0006, Txn::Error { err });
-        // The record contains the id of the expired session. The xid is 0, because no client sent a request.
+        // The record contains the expired session's id. The xid is 0, because no client sent a request.
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
@@ -251,8 +251,8 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
     });
 }
 
-/// The data version in the stat of the configuration node never changes. The version of the configuration itself is
-/// part of the node's data.
+/// The data version in the configuration node's stat never changes. The configuration's own version is part of the
+/// node's data.
 #[test]
 fn reconfigs() {
     each_release(Setup::Ensemble, |run| {

@@ -1,5 +1,5 @@
-//! Reads the JAAS file, which contains users, passwords and Kerberos keys for SASL. The setting
-//! `java.security.auth.login.config` names the file.
+//! Reads the JAAS file, which contains users, passwords and Kerberos keys for SASL. The
+//! `java.security.auth.login.config` setting gives its path.
 //!
 //! ```text
 //! Server {
@@ -43,7 +43,7 @@ pub struct Section {
     more: Vec<Entry>,
 }
 
-/// An entry of a section: a login module with its options.
+/// An entry in a section: a login module and its options.
 #[derive(Clone, Debug)]
 pub struct Entry {
     path: PathBuf,
@@ -53,8 +53,8 @@ pub struct Entry {
     options: Vec<(String, Secret)>,
 }
 
-/// Whether the login may continue without this module. Zebu uses all modules of a section, as Java ZooKeeper does for
-/// users and passwords.
+/// Whether the login may continue without this module. Zebu uses every module in a section, as Java ZooKeeper does for
+/// password authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are those of the file")]
 pub enum Flag {
@@ -64,7 +64,7 @@ pub enum Flag {
     Optional,
 }
 
-/// The reason why a JAAS file cannot be read or parsed.
+/// Why a JAAS file cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
 #[error("{}{}: {problem}", path.display(), Line(*line))]
 pub struct JaasError {
@@ -111,7 +111,7 @@ enum Problem {
     EmptyValue(String),
 }
 
-/// Result of parsing. An error contains the line number and the problem.
+/// A parse result. The error holds the line number and the problem.
 type Found<T> = Result<T, (usize, Problem)>;
 
 /// Looks up a Java property (`-D`), to expand `${property}` in options.
@@ -139,11 +139,11 @@ impl JaasFile {
         Self::parse(path, &bytes, properties)
     }
 
-    /// Parses the content of a JAAS file. `path` is only used in error messages.
+    /// Parses the contents of a JAAS file. `path` is only used in error messages.
     ///
     /// # Errors
     ///
-    /// If the bytes are not a JAAS file.
+    /// If the input is not a valid JAAS file.
     pub fn parse(path: &Path, bytes: &[u8], properties: Properties<'_>) -> Result<Self, JaasError> {
         let error = |line, problem| JaasError {
             path: path.to_owned(),
@@ -198,7 +198,7 @@ impl Section {
 }
 
 impl Entry {
-    /// Returns the class name of the login module.
+    /// Returns the login module's class name.
     #[must_use]
     pub fn module(&self) -> &str {
         &self.module
@@ -238,7 +238,7 @@ impl Entry {
         })
     }
 
-    /// Returns the value of an option, which may be a password.
+    /// Returns an option's value, which may be a password.
     #[must_use]
     pub fn option(&self, name: &str) -> Option<&Secret> {
         self.options().find(|(other, _)| *other == name).map(|(_, value)| value)
@@ -249,7 +249,7 @@ impl Entry {
         self.options.iter().map(|(name, value)| (&**name, value))
     }
 
-    /// Returns the file and line of the entry, for error messages.
+    /// Returns the entry's file and line number, for error messages.
     #[must_use]
     pub fn place(&self) -> String {
         format!("{}, line {}", self.path.display(), self.line)

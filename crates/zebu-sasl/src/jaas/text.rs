@@ -1,4 +1,4 @@
-//! Character encodings of JAAS files.
+//! Character encoding detection for JAAS files.
 
 /// Decodes UTF-8 and UTF-16, with or without a byte-order mark. A JAAS file begins with an ASCII character, so the
 /// position of the first zero byte shows the byte order of UTF-16.

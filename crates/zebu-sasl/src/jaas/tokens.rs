@@ -6,7 +6,7 @@ use std::str::Chars;
 
 use super::{Found, Problem};
 
-/// A token of a JAAS file.
+/// A token in a JAAS file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Token {
     /// A word or a quoted string.
@@ -72,7 +72,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Reads the value of an option. Unlike the JDK, accepts unquoted paths: an unquoted value ends at a blank or a
+    /// Reads an option value. Unlike the JDK, this accepts unquoted paths: an unquoted value ends at whitespace or a
     /// semicolon.
     pub(super) fn value(&mut self) -> Found<String> {
         self.skip_blanks();
@@ -97,7 +97,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Reads a semicolon. If it is missing, the error names the line of the previous token.
+    /// Reads a semicolon. If it is missing, the error points to the previous token's line.
     pub(super) fn semicolon(&mut self, after: &'static str) -> Found<()> {
         let line = self.line;
         match self.next()? {
@@ -108,7 +108,7 @@ impl<'a> Tokens<'a> {
 
     fn unexpected(&self, expected: &'static str, found: &Token) -> (usize, Problem) {
         let found = match found {
-            // The word may be a password, so the error does not contain it.
+            // The word may be a password, so leave it out of the error.
             Token::Text(_) => "another text".to_owned(),
             Token::Punctuation(char) => format!("`{char}`"),
             Token::End => "the end of the file".to_owned(),
@@ -156,7 +156,7 @@ impl<'a> Tokens<'a> {
         taken
     }
 
-    /// Skips blanks and control characters.
+    /// Skips whitespace and control characters.
     fn skip_blanks(&mut self) {
         self.take_while(|char| char <= ' ');
     }

@@ -16,14 +16,14 @@ use super::token::{self, Content, Side};
 use super::transit;
 use crate::Step;
 
-/// The server's offer of security layers: only "no security layer", followed by the maximum message size. Java's server
+/// The server's security layer offer: only "no security layer", followed by the maximum message size. Java's server
 /// sends the same bytes.
 const OFFER: [u8; 4] = [1, 1, 0, 0];
 
-/// Bit that means "no security layer", in the first byte of the server's offer and of the client's choice.
+/// The "no security layer" bit in the first byte of both the server's offer and the client's choice.
 pub(super) const NO_LAYER: u8 = 1;
 
-/// The checksum type of the GSS-API flags in an authenticator: RFC 4121, section 4.1.1.
+/// Checksum type for the GSS-API flags in an authenticator (RFC 4121, section 4.1.1).
 pub(super) const GSS_FLAGS: i32 = 0x8003;
 
 /// The GSS-API flag for mutual authentication: the client requires the server to prove its identity too.
@@ -39,11 +39,11 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    /// Creates the service `principal`, whose keys are in the file `keytab`. The file may be replaced at any time.
-    /// Client clocks may differ from the server's clock by up to `clock_skew`.
+    /// Creates an acceptor for the service `principal`, using the keys in `keytab`. The keytab may be replaced at any
+    /// time. Client clocks may differ from the server's clock by up to `clock_skew`.
     ///
     /// # Errors
-    /// If the file cannot be read, or contains no usable key for the service.
+    /// If the keytab cannot be read or contains no usable key for the service.
     pub(crate) fn new(principal: Principal, keytab: &Path, clock_skew: Duration) -> Result<Self, KerberosError> {
         let acceptor = Self {
             principal,
@@ -72,8 +72,8 @@ impl Acceptor {
 
     /// Checks a client's first message.
     ///
-    /// Does not check the addresses in tickets. The GSS-API libraries of Java and MIT check them only with channel
-    /// bindings.
+    /// Does not check the addresses in tickets. The Java and MIT GSS-API libraries only check them when channel
+    /// bindings are in use.
     fn check(&self, request: &ApReq, now: SystemTime) -> Result<Client, KerberosError> {
         let ticket: Ticket = message::decode(kind::TICKET, &message::raw(&request.ticket)?)?;
         let part = self.open(&ticket)?;
@@ -139,8 +139,8 @@ impl Acceptor {
         })
     }
 
-    /// Decrypts a ticket with any key of this service that has the ticket's encryption type. Ignores the key version,
-    /// because older keytabs store only one byte of it.
+    /// Decrypts a ticket by trying each service key that matches its encryption type. Ignores the key version, because
+    /// older keytabs store only one byte of it.
     fn open(&self, ticket: &Ticket) -> Result<TicketPart, KerberosError> {
         let entries = self.keytab.entries();
         let encrypted = &ticket.encrypted;
@@ -173,7 +173,7 @@ impl Acceptor {
     }
 }
 
-/// Converts a number to `u32`. Some clients encode values above 2^31 as negative numbers.
+/// Truncates a number to `u32`. Some clients encode values above 2^31 as negative numbers.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -186,8 +186,8 @@ const fn low_bits(number: i64) -> u32 {
 /// Recently accepted authenticators, kept to detect and refuse replays.
 ///
 /// A client's clock may be ahead by `clock_skew`, so an authenticator can remain valid for twice that long after it
-/// arrives. Two sets therefore rotate at that interval: new authenticators go into the current set, which is then kept
-/// for one more interval as the previous set. Only clients with valid tickets can make the sets grow.
+/// arrives. The cache therefore rotates two sets at that interval: new authenticators go into the current set, which is
+/// then kept for one more interval as the previous set. Only clients with valid tickets can make the sets grow.
 #[derive(Debug, Default)]
 struct Replays {
     since: Option<SystemTime>,
@@ -202,8 +202,7 @@ impl Replays {
         let Some(tag) = authenticator.last_chunk() else {
             return false;
         };
-        // If the system's clock is set back, authenticators are remembered for longer than necessary, which does no
-        // harm.
+        // If the system clock is set back, authenticators are remembered for longer than necessary, which is harmless.
         let age = now.duration_since(*self.since.get_or_insert(now)).unwrap_or_default();
         if age > clock_skew * 2 {
             self.previous = std::mem::take(&mut self.current);
@@ -216,16 +215,16 @@ impl Replays {
     }
 }
 
-/// A client whose ticket is valid.
+/// A client with a valid ticket.
 #[derive(Debug)]
 struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number of the server's messages. It starts at the client's sequence number, which is required without
-    /// mutual authentication and allowed with it.
+    /// Sequence number for the server's messages. It starts at the client's sequence number; this is mandatory without
+    /// mutual authentication and permitted with it.
     sequence: u32,
-    /// The server's proof of its identity, if the client requires one.
+    /// The server's proof of identity, if the client requires one.
     reply: Option<Vec<u8>>,
 }
 
@@ -234,12 +233,12 @@ enum State {
     Start,
     /// The server has sent its proof. The client has to reply with an empty message.
     Proved(Client),
-    /// The server has sent its offer of security layers.
+    /// The server has sent its security layer offer.
     Offered(Client),
     Over,
 }
 
-/// An exchange with one client, using the SASL mechanism GSSAPI (RFC 4752) without a security layer.
+/// An exchange with one client, using the GSSAPI SASL mechanism (RFC 4752) without a security layer.
 #[derive(Debug)]
 pub(crate) struct AcceptorExchange {
     acceptor: Arc<Acceptor>,

@@ -1,4 +1,4 @@
-//! `krb5.conf`: the realms, their KDCs, and the realm of each host.
+//! Parses `krb5.conf`, which lists the realms and their KDCs and maps hosts to realms.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::error::KerberosError;
 /// The configuration file that MIT's library and Java read by default.
 const DEFAULT_PATH: &str = "/etc/krb5.conf";
 
-/// Default for the maximum difference between two clocks, as in MIT's library and Java.
+/// Default maximum clock skew, as in MIT's library and Java.
 const CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 const MAX_BYTES: u64 = 1 << 20;
@@ -23,13 +23,12 @@ const MAX_DEPTH: usize = 10;
 /// `krb5.conf` is used.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KerberosSettings {
-    /// The configuration file (`java.security.krb5.conf`); `None` for the system's file.
+    /// The configuration file (`java.security.krb5.conf`); `None` selects the system default.
     pub file: Option<PathBuf>,
     /// Default realm for principals that do not specify one (`java.security.krb5.realm`). Overrides the default realm
     /// in `krb5.conf`.
     pub default_realm: Option<String>,
-    /// KDCs of the default realm (`java.security.krb5.kdc`). If the list is not empty, it overrides the KDCs in
-    /// `krb5.conf`.
+    /// The default realm's KDCs (`java.security.krb5.kdc`). If non-empty, this list overrides the KDCs in `krb5.conf`.
     pub kdcs: Vec<String>,
 }
 
@@ -45,15 +44,15 @@ impl From<Option<&Path>> for KerberosSettings {
 /// The settings in `krb5.conf` that zebu uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Krb5Conf {
-    /// Path of the file, for errors.
+    /// Path to the configuration file, for error messages.
     path: PathBuf,
     default_realm: Option<String>,
     clock_skew: Duration,
-    /// The KDCs of each realm as `host` or `host:port`, in file order.
+    /// Each realm's KDCs as `host` or `host:port`, in file order.
     kdcs: BTreeMap<String, Vec<String>>,
-    /// Whether to look up the KDCs of a realm in DNS if the file lists none.
+    /// Whether to look up a realm's KDCs in DNS if `krb5.conf` lists none.
     looks_up_kdcs: bool,
-    /// The realm of each host name, and of each domain name (with a leading dot).
+    /// Maps host names and domain names (with a leading dot) to realms.
     domains: BTreeMap<String, String>,
 }
 
@@ -63,7 +62,7 @@ impl Krb5Conf {
     /// Source: `sun.security.krb5.Config`.
     ///
     /// # Errors
-    /// If the file cannot be read, or contains an invalid line.
+    /// If the configuration file cannot be read or contains an invalid line.
     pub(crate) fn with(settings: &KerberosSettings) -> Result<Self, KerberosError> {
         let mut config = Self::load(settings.file.as_deref())?;
         if settings.default_realm.is_some() {
@@ -75,12 +74,12 @@ impl Krb5Conf {
         Ok(config)
     }
 
-    /// Reads `path` (Java's `java.security.krb5.conf`). If `path` is `None`, reads the first file in the environment
-    /// variable `KRB5_CONFIG`, or else `/etc/krb5.conf`. The default file may be missing, because a service needs no
-    /// settings if its principal includes the realm.
+    /// Reads `path` (Java's `java.security.krb5.conf`). If `path` is `None`, reads the first file listed in the
+    /// `KRB5_CONFIG` environment variable, or else `/etc/krb5.conf`. The default file need not exist, because a service
+    /// needs no settings if its principal includes the realm.
     ///
     /// # Errors
-    /// If the file cannot be read, or contains an invalid line.
+    /// If the configuration file cannot be read or contains an invalid line.
     pub(crate) fn load(path: Option<&Path>) -> Result<Self, KerberosError> {
         let named = env::var_os("KRB5_CONFIG").and_then(|paths| env::split_paths(&paths).next());
         let named = named.filter(|path| !path.as_os_str().is_empty());
@@ -124,23 +123,23 @@ impl Krb5Conf {
         self.default_realm.as_deref()
     }
 
-    /// Returns the maximum difference between the clocks of clients, servers and KDCs.
+    /// Returns the maximum clock skew allowed between clients, servers and KDCs.
     #[must_use]
     pub(crate) const fn clock_skew(&self) -> Duration {
         self.clock_skew
     }
 
-    /// Returns the path of the file.
+    /// Returns the path to the configuration file.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Returns the KDCs of a realm.
+    /// Returns a realm's KDCs.
     pub(super) fn kdcs(&self, realm: &str) -> &[String] {
         self.kdcs.get(realm).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns whether to look up the KDCs of a realm in DNS if the file lists none (`dns_lookup_kdc`).
+    /// Returns whether to look up a realm's KDCs in DNS if `krb5.conf` lists none (`dns_lookup_kdc`).
     pub(super) const fn looks_up_kdcs(&self) -> bool {
         self.looks_up_kdcs
     }
@@ -166,7 +165,7 @@ impl Krb5Conf {
             path: path.to_owned(),
             problem: format!("line {}: {problem}", number + 1),
         };
-        // Name of the current section, followed by the names of all blocks that are open at this line.
+        // The current section's name, followed by the names of all enclosing blocks.
         let mut place: Vec<String> = Vec::new();
         for (number, line) in text.lines().enumerate() {
             let line = line.trim();

@@ -16,10 +16,10 @@ use super::message::{
 };
 use super::principal::Principal;
 
-/// Maximum number of realms that a client passes through to get a ticket.
+/// Maximum number of realms that a client traverses to get a ticket.
 const MAX_REALMS: usize = 8;
 
-/// Types of pre-authentication data: RFC 4120, section 7.5.2.
+/// Pre-authentication data types: RFC 4120, section 7.5.2.
 mod pre_authentication {
     pub(super) const TICKET: i32 = 1;
     pub(super) const TIMESTAMP: i32 = 2;
@@ -29,7 +29,7 @@ mod pre_authentication {
 /// `KDC_ERR_PREAUTH_REQUIRED`.
 const NEEDS_PRE_AUTHENTICATION: i32 = 25;
 
-/// The bits of `KDCOptions`.
+/// The `KDCOptions` bits.
 mod option {
     pub(super) const RENEWABLE: usize = 8;
     pub(super) const RENEW: usize = 30;
@@ -49,7 +49,7 @@ pub(super) struct Credential {
 }
 
 impl Credential {
-    /// Logs in as `client` with its keys from a keytab. Returns the client's ticket-granting ticket.
+    /// Logs in as `client` using its keys from a keytab. Returns the client's ticket-granting ticket.
     pub(super) fn log_in(config: &Krb5Conf, client: &Principal, entries: &[Entry]) -> Result<Self, KerberosError> {
         let mut own: Vec<&Entry> = entries
             .iter()
@@ -129,7 +129,7 @@ impl Credential {
         )
     }
 
-    /// Requests a ticket from the KDC of `realm`.
+    /// Requests a ticket from `realm`'s KDC.
     fn request(
         &self,
         config: &Krb5Conf,
@@ -259,7 +259,7 @@ impl Request<'_> {
                 .renew_until
                 .map(|time| message::time_of(time).map(|(time, _)| time))
                 .transpose()?,
-            // Some KDCs accept only numbers of 31 bits.
+            // Some KDCs accept only 31-bit nonces.
             nonce: u32::from_be_bytes(nonce) >> 1,
             encryptions: self.encryptions.clone(),
         })
@@ -300,7 +300,7 @@ fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, Kerb
     })
 }
 
-/// Converts the KDC's error message into an error that explains the refusal.
+/// Converts a KDC error message into an error that explains why the request was refused.
 fn refusal(error: KrbError, client: &Principal, server: &Principal) -> KerberosError {
     let cause = match error.code {
         6 => format!("{client} is unknown"),

@@ -25,7 +25,7 @@ pub(crate) enum KerberosError {
     InvalidFile {
         /// The file.
         path: PathBuf,
-        /// The problem and its position.
+        /// What is wrong, and where in the file.
         problem: String,
     },
     /// A string is not a valid principal.
@@ -38,7 +38,7 @@ pub(crate) enum KerberosError {
         principal: Principal,
         /// The file.
         keytab: PathBuf,
-        /// The principals in the file.
+        /// The principals in the keytab.
         present: String,
     },
     /// A keytab has keys for the principal, but not the key that encrypted the ticket.
@@ -47,7 +47,7 @@ pub(crate) enum KerberosError {
         keytab.display()
     )]
     NoFittingKey {
-        /// The principal of the service.
+        /// The service principal.
         principal: Principal,
         /// Version and encryption type of the required key.
         needed: String,
@@ -61,7 +61,7 @@ pub(crate) enum KerberosError {
     OtherService {
         /// The service name from the client's ticket, truncated.
         ticket: String,
-        /// The principal of this service.
+        /// This service's principal.
         service: Principal,
     },
     /// An encryption type that zebu does not support.
@@ -72,7 +72,7 @@ pub(crate) enum KerberosError {
     ClientClock {
         /// The client.
         client: Principal,
-        /// Seconds by which the client's clock is ahead of this server's.
+        /// How far the client's clock is ahead of this server's, in seconds.
         difference: i64,
     },
     /// The client's ticket has expired.
@@ -83,19 +83,19 @@ pub(crate) enum KerberosError {
         /// Seconds since the ticket expired.
         ago: i64,
     },
-    /// The client's ticket is postdated, and not valid yet.
+    /// The client's ticket is postdated and not yet valid.
     #[error("the ticket of {0} is not valid yet")]
     TicketNotValid(Principal),
     /// An identical first message was received earlier, so this may be a replay attack.
     #[error("the message with which {0} identifies itself was received before")]
     Replay(Principal),
-    /// The client's name differs from the name in the ticket.
+    /// The client name in the authenticator differs from the one in the ticket.
     #[error("the ticket of {0} was sent under another name")]
     StolenTicket(Principal),
     /// The client's ticket passed through a realm that is not between the client's realm and the server's.
     #[error("the ticket of a client of {client} came through the realm {realm}, which is not trusted for it")]
     UntrustedRealm {
-        /// The realm that is not trusted.
+        /// The untrusted realm.
         realm: String,
         /// The client's realm.
         client: String,
@@ -103,7 +103,7 @@ pub(crate) enum KerberosError {
     /// A signature or an encrypted part does not match the key.
     #[error("a message was changed on its way, or made with another key")]
     WrongSignature,
-    /// A token is not valid at this point of the exchange.
+    /// A token is not valid at this point in the exchange.
     #[error("invalid token: {0}")]
     InvalidToken(&'static str),
     /// A message has invalid contents.
@@ -119,10 +119,10 @@ pub(crate) enum KerberosError {
         realm: String,
         /// The file.
         config: PathBuf,
-        /// Why DNS lists no KDC.
+        /// Why the DNS lookup found no KDC.
         dns: String,
     },
-    /// No KDC of a realm replied.
+    /// None of a realm's KDCs replied.
     #[error("no KDC of {realm} can be reached; tried {tried}")]
     NoKdc {
         /// The realm.
@@ -133,22 +133,22 @@ pub(crate) enum KerberosError {
     /// The KDC refused a request.
     #[error("the KDC of {realm} refused the request: {cause}{text}")]
     Refused {
-        /// The realm of the KDC.
+        /// The KDC's realm.
         realm: String,
         /// The cause.
         cause: String,
         /// The KDC's own error text, in parentheses.
         text: String,
     },
-    /// This server's clock differs too much from the KDC's clock.
+    /// The clock skew between this server and the KDC is too large.
     #[error("clock skew: this server's clock is {} of that of the KDC of {realm}", ahead(*difference))]
     KdcClock {
-        /// The realm of the KDC.
+        /// The KDC's realm.
         realm: String,
-        /// Seconds by which this server's clock is ahead of the KDC's clock.
+        /// How far this server's clock is ahead of the KDC's, in seconds.
         difference: i64,
     },
-    /// The KDCs of two realms do not trust each other.
+    /// There is no cross-realm trust between the client's realm and the service's.
     #[error("the KDCs give clients of {from} no ticket for the realm {to}")]
     NoWay {
         /// The client's realm.
@@ -159,10 +159,10 @@ pub(crate) enum KerberosError {
     /// The KDC's reply does not match the request.
     #[error("the KDC replied to another request")]
     OtherReply,
-    /// The thread that renews tickets cannot be started.
+    /// The ticket renewal thread could not be started.
     #[error("the thread that renews tickets cannot be started: {0}")]
     Thread(io::Error),
-    /// The operating system returned no random numbers.
+    /// The operating system failed to provide random bytes.
     #[error("no random numbers: {0}")]
     Random(#[from] getrandom::Error),
 }
@@ -223,7 +223,7 @@ fn list(items: impl Iterator<Item = String>) -> String {
     text
 }
 
-/// Prepares text from the network for the log: shortens it and escapes control characters.
+/// Sanitizes text from the network for logging: truncates it and escapes control characters.
 pub(super) fn printable(text: &str) -> String {
     const SHOWN: usize = 200;
     text.chars().take(SHOWN).flat_map(char::escape_debug).collect()

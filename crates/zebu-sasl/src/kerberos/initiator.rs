@@ -28,7 +28,7 @@ const MIN_LIFE: Duration = Duration::from_secs(30);
 /// Minimum time between ticket renewal attempts.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// Longest the renewal thread sleeps before it rechecks the system clock, which may have been changed.
+/// Maximum time the renewal thread sleeps before rechecking the system clock, which may have been changed.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 
 /// GSS-API flags: detect replayed and out-of-order messages, allow signing. Like Java's client, zebu does not request
@@ -39,7 +39,7 @@ const FLAGS: u32 = 4 | 8 | 32;
 /// The source of a client's identity.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// The keys of a principal in a keytab.
+    /// A principal's keys in a keytab.
     Keytab {
         /// The file.
         path: PathBuf,
@@ -50,7 +50,7 @@ pub(crate) enum Source {
     TicketCache(PathBuf),
 }
 
-/// A client that has logged in. A thread renews its tickets until the last clone of this value is dropped.
+/// A logged-in client. A background thread renews its tickets until the last clone of this value is dropped.
 #[derive(Clone, Debug)]
 pub(crate) struct Initiator {
     login: Arc<Login>,
@@ -252,7 +252,7 @@ impl Login {
 #[derive(Debug)]
 enum State {
     Start,
-    /// Waiting for the server's offer of security layers.
+    /// Waiting for the server's security layer offer.
     Identified {
         key: Key,
         sequence: u32,
@@ -262,7 +262,7 @@ enum State {
     Over,
 }
 
-/// An exchange with one server, using the SASL mechanism GSSAPI (RFC 4752) without a security layer.
+/// An exchange with one server, using the GSSAPI SASL mechanism (RFC 4752) without a security layer.
 #[derive(Debug)]
 pub(crate) struct InitiatorExchange {
     credential: Credential,
@@ -290,8 +290,8 @@ impl InitiatorExchange {
                 getrandom::fill(&mut sequence)?;
                 // Old servers treat the sequence number as signed, so clear the top bit.
                 let sequence = u32::from_be_bytes(sequence) >> 1;
-                // Content of the checksum field (RFC 4121, section 4.1.1): the length of the channel bindings, empty
-                // bindings, and the flags.
+                // Checksum field contents (RFC 4121, section 4.1.1): the channel bindings length, empty bindings, and
+                // the flags.
                 let mut flags = vec![0; 24];
                 flags[0] = 16;
                 flags[20..].copy_from_slice(&FLAGS.to_le_bytes());

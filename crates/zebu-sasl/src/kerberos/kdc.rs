@@ -1,4 +1,4 @@
-//! Requests to a KDC over UDP and TCP, with time limits.
+//! Sends requests to a KDC over UDP and TCP, with timeouts.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs as _, UdpSocket};
@@ -11,7 +11,7 @@ use super::srv;
 
 const PORT: u16 = 88;
 
-/// Size limit for trying a request over UDP first. Most networks carry datagrams of this size without fragmentation.
+/// Largest request that is tried over UDP first. Most networks carry datagrams of this size without fragmentation.
 /// Larger requests go straight to TCP.
 const MAX_DATAGRAM: usize = 1400;
 
@@ -33,9 +33,9 @@ enum Protocol {
     Tcp,
 }
 
-/// Sends a request to the KDCs of `realm`, one after another, until one of them replies.
+/// Sends a request to each of `realm`'s KDCs in turn until one replies.
 ///
-/// The operating system resolves host names, and applies its own time limits.
+/// Host names are resolved by the operating system, which applies its own timeouts.
 pub(super) fn ask(config: &Krb5Conf, realm: &str, request: &[u8]) -> Result<Vec<u8>, KerberosError> {
     let kdcs = kdcs(config, realm)?;
     let protocols = if request.len() <= MAX_DATAGRAM {
@@ -76,7 +76,7 @@ pub(super) fn ask(config: &Krb5Conf, realm: &str, request: &[u8]) -> Result<Vec<
     })
 }
 
-/// Returns the KDCs of a realm from `krb5.conf`, falling back to DNS.
+/// Returns a realm's KDCs from `krb5.conf`, falling back to DNS.
 fn kdcs(config: &Krb5Conf, realm: &str) -> Result<Vec<String>, KerberosError> {
     let listed = config.kdcs(realm);
     if !listed.is_empty() {
@@ -95,7 +95,7 @@ fn kdcs(config: &Krb5Conf, realm: &str) -> Result<Vec<String>, KerberosError> {
     })
 }
 
-/// Resolves the address of a KDC, given as `host`, `host:port` or `[address]:port`.
+/// Resolves a KDC address, given as `host`, `host:port` or `[address]:port`.
 fn resolve(kdc: &str) -> io::Result<Vec<SocketAddr>> {
     if kdc.contains('/') {
         return Err(io::Error::other("only UDP and TCP are supported"));
@@ -151,7 +151,7 @@ fn ask_by_tcp(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     Ok(reply)
 }
 
-/// Replaces the operating system's misleading message for a timeout, "resource temporarily unavailable".
+/// Replaces the operating system's misleading timeout message, "resource temporarily unavailable".
 fn explain(error: io::Error, limit: Duration) -> io::Error {
     match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn error_names_every_kdc_that_was_tried() {
-        // No program listens on this port, because the listener is closed before the request is sent.
+        // Nothing listens on this port, because the listener is closed before the request is sent.
         let address = std::net::TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()

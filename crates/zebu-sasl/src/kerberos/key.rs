@@ -1,8 +1,8 @@
 //! Keys and the encryption types that zebu accepts: AES with SHA-1 (RFC 3962) and AES with SHA-2 (RFC 8009).
 //!
-//! Libraries provide AES with ciphertext stealing, HMAC and the hashes. This module derives a key for each purpose, and
-//! arranges confounder, ciphertext and checksum as the RFCs require. The older types (DES, RC4) are broken, and Java 17
-//! and MIT's library refuse them by default.
+//! External libraries provide AES with ciphertext stealing, HMAC and the hash functions. This module derives a key for
+//! each purpose, and lays out the confounder, ciphertext and checksum as the RFCs require. The older types (DES, RC4)
+//! are broken, and Java 17 and MIT's library refuse them by default.
 
 use std::fmt;
 
@@ -15,8 +15,8 @@ use sha2::{Sha256, Sha384};
 
 use super::error::KerberosError;
 
-/// Size of an AES block in bytes. The random confounder before each message and the initialization vector have the same
-/// size.
+/// AES block size in bytes. This is also the size of the initialization vector and of the random confounder that
+/// precedes each message.
 const BLOCK_BYTES: usize = 16;
 
 /// Key usage numbers: RFC 4120, section 7.5.1, and RFC 4121, section 2.
@@ -81,7 +81,7 @@ impl EncryptionType {
         }
     }
 
-    /// Returns the size of a checksum in bytes. Each ciphertext also ends with a checksum of this size.
+    /// Returns the checksum size in bytes. Each ciphertext also ends with a checksum of this size.
     pub(crate) const fn checksum_bytes(self) -> usize {
         match self {
             Self::Aes128Sha1 | Self::Aes256Sha1 => 12,
@@ -116,7 +116,7 @@ enum Purpose {
     Integrity = 0x55,
 }
 
-/// The key of a principal, a ticket or a connection. `Debug` hides the bytes.
+/// A key belonging to a principal, a ticket or a connection. `Debug` hides the bytes.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Key {
     kind: EncryptionType,
@@ -160,8 +160,8 @@ impl Key {
         getrandom::fill(&mut data)?;
         data.extend_from_slice(message);
         let integrity = self.derive(usage, Purpose::Integrity);
-        // RFC 3962 computes the checksum over the plain text. RFC 8009 computes it over the initialization vector
-        // (zeros) and the ciphertext.
+        // RFC 3962 computes the checksum over the plaintext. RFC 8009 computes it over the all-zero initialization
+        // vector and the ciphertext.
         let tag = match self.kind {
             EncryptionType::Aes128Sha1 | EncryptionType::Aes256Sha1 => {
                 let tag = self.sign(&integrity, &[&data]);
@@ -241,7 +241,7 @@ impl Key {
         tag
     }
 
-    /// Returns whether `tag` is the correct checksum. The comparison takes constant time.
+    /// Checks in constant time whether `tag` is the correct checksum.
     fn is_signed(&self, key: &[u8], parts: &[&[u8]], tag: &[u8]) -> bool {
         tag.len() == self.kind.checksum_bytes()
             && match self.kind {
@@ -303,9 +303,9 @@ fn chain<C: BlockCipherEncrypt, E: fmt::Debug>(cipher: &Result<C, E>, label: &[u
     key
 }
 
-/// Expands the five bytes of a label to a block: the `n-fold` operation of RFC 3961, section 5.1. Makes sixteen copies
-/// of the label, each rotated right by 13 more bits than the previous one. Splits the copies into blocks and adds the
-/// blocks in ones' complement.
+/// Expands a five-byte label to one block, using the `n-fold` operation from RFC 3961, section 5.1. Makes sixteen
+/// copies of the label, each rotated right by 13 more bits than the previous one, then splits them into blocks and sums
+/// the blocks using ones' complement addition.
 fn stretch(label: &[u8; 5]) -> [u8; BLOCK_BYTES] {
     const BITS: usize = 40;
     let mut copies = [0; 5 * BLOCK_BYTES];

@@ -1,4 +1,4 @@
-//! Keytabs: files with the keys of services, in the format of MIT's library.
+//! Keytabs: files that hold service keys, in MIT's format.
 //!
 //! A keytab can have several entries per principal: after a key change, it keeps the old key alongside the new one,
 //! because tickets encrypted with the old key are still in use.
@@ -16,28 +16,28 @@ use super::principal::Principal;
 /// Maximum size of a keytab. A thousand principals with four keys each need about half a megabyte.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// A key of a principal.
+/// One of a principal's keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) principal: Principal,
-    /// Version number of the key. Increases each time the principal's key changes.
+    /// Key version number. Increases each time the principal's key changes.
     pub(crate) version: u32,
-    /// The number of the encryption type.
+    /// The numeric encryption type.
     pub(crate) encryption: i32,
     /// The key; `None` if zebu does not support the encryption type.
     pub(crate) key: Option<Key>,
 }
 
-/// Returns the entries of a keytab in file order, skipping deleted entries.
+/// Returns a keytab's entries in file order, skipping deleted ones.
 ///
 /// The file begins with `05 02`. Each entry consists of:
 ///
-/// - its length, a signed number; a negative number means a gap of that size
-/// - the number of parts of the name, then the realm and the parts, each with a length prefix
-/// - the type of the name, and the time
-/// - the key's version in one byte
-/// - the encryption type, and the key with a length prefix
-/// - in newer files, the key's version in four bytes
+/// - the signed entry length; a negative value marks a gap of that size
+/// - the number of name components, then the realm and the components, each length-prefixed
+/// - the name type and a timestamp
+/// - a one-byte key version
+/// - the encryption type and the length-prefixed key
+/// - in newer files, a four-byte key version
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
     let mut reader = Reader::new(bytes);
     match reader.take(2) {
@@ -81,7 +81,7 @@ fn parse_entry(reader: &mut Reader<'_>) -> Option<Entry> {
     })
 }
 
-/// Identifies a version of a file by the file's modification time, size and inode.
+/// A file's modification time, size and inode, used to detect changes.
 type Stamp = (Option<SystemTime>, u64, u64);
 
 /// A keytab that may be replaced at any time.
@@ -92,7 +92,7 @@ pub(crate) struct Keytab {
 }
 
 impl Keytab {
-    /// Reads the file.
+    /// Reads the keytab at `path`.
     pub(crate) fn open(path: &Path) -> Result<Self, KerberosError> {
         let stamp = stamp(path)?;
         Ok(Self {

@@ -1,4 +1,4 @@
-//! Kerberos logins from entries of the JAAS file, with the options of the JDK's `Krb5LoginModule`.
+//! Creates Kerberos logins from JAAS entries, using the same options as the JDK's `Krb5LoginModule`.
 
 use std::env;
 use std::path::PathBuf;

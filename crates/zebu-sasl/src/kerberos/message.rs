@@ -14,7 +14,7 @@ use super::error::KerberosError;
 use super::key::Key;
 use super::principal::Principal;
 
-/// Version of the Kerberos protocol, which is the first field of most messages.
+/// The Kerberos protocol version, which is the first field of most messages.
 pub(crate) const VERSION: i32 = 5;
 
 /// Message types. Each is used as the `APPLICATION` tag, and as the `msg-type` field where a message has one.
@@ -63,8 +63,8 @@ impl EncodeValue for Text {
     }
 }
 
-/// Defines a `SEQUENCE` as in RFC 4120. The number before a field is its context-specific tag, and fields with the type
-/// `Option` may be missing.
+/// Defines a `SEQUENCE` as in RFC 4120. The number before a field is its context-specific tag, and `Option` fields may
+/// be absent.
 macro_rules! sequence {
     ($(#[$meta:meta])* $name:ident { $($fields:tt)* }) => {
         sequence!(@next [$(#[$meta])* pub(crate) struct $name] {} $($fields)*);
@@ -85,7 +85,7 @@ macro_rules! sequence {
 }
 
 sequence! {
-    /// The name of a principal without its realm.
+    /// A principal name without its realm.
     #[derive(Clone, Debug, Sequence)]
     Name {
         "0" => kind: i32,
@@ -122,7 +122,7 @@ sequence! {
     #[derive(Clone, Debug, Sequence)]
     EncryptedData {
         "0" => encryption: i32,
-        /// Version of the key. Windows domain controllers send values above 2^31.
+        /// Key version. Windows domain controllers send values above 2^31.
         "1" => key_version: Option<i64>,
         "2" => bytes: OctetString,
     }
@@ -220,7 +220,7 @@ sequence! {
     }
 }
 
-/// The bits of `TicketFlags`.
+/// The `TicketFlags` bits.
 pub(crate) mod ticket_flag {
     pub(crate) const INVALID: usize = 7;
     pub(crate) const RENEWABLE: usize = 8;
@@ -275,7 +275,7 @@ sequence! {
 }
 
 sequence! {
-    /// `PA-ENC-TS-ENC`: the time, encrypted with the client's key.
+    /// `PA-ENC-TS-ENC`: a timestamp encrypted with the client's key.
     #[derive(Clone, Debug, Sequence)]
     Timestamp {
         "0" => time: GeneralizedTime,
@@ -361,8 +361,8 @@ sequence! {
 }
 
 sequence! {
-    /// `ETYPE-INFO2-ENTRY`: an encryption type for which the KDC has a key for the client. The salt and parameters are
-    /// only needed for passwords.
+    /// `ETYPE-INFO2-ENTRY`: an encryption type for which the KDC holds one of the client's keys. The salt and
+    /// parameters are only needed for passwords.
     #[derive(Clone, Debug, Sequence)]
     EncryptionInfo {
         "0" => encryption: i32,
@@ -395,7 +395,7 @@ pub(crate) fn raw(message: &Any) -> der::Result<Vec<u8>> {
     message.to_der()
 }
 
-/// Encodes flags as a bit string of 32 bits, the minimum length that all implementations accept.
+/// Encodes flags as a 32-bit `BitString`, the minimum length that all implementations accept.
 pub(crate) fn flags(set: &[usize]) -> der::Result<BitString> {
     let bits = set.iter().fold(0_u32, |bits, flag| bits | 1 << (31 - flag));
     BitString::from_bytes(&bits.to_be_bytes())

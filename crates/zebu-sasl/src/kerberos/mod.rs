@@ -1,4 +1,4 @@
-//! Kerberos: the SASL mechanism GSSAPI, for services and their clients.
+//! Kerberos: the GSSAPI SASL mechanism, for services and their clients.
 
 mod acceptor;
 mod bytes;

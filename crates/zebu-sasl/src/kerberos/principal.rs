@@ -1,4 +1,4 @@
-//! Names of users and services.
+//! User and service names.
 
 use std::fmt;
 
@@ -47,19 +47,18 @@ impl Principal {
         })
     }
 
-    /// Returns the host of a service, which is the second part of its name.
+    /// Returns a service's host, which is the second part of its name.
     #[must_use]
     pub(crate) fn host(&self) -> Option<&str> {
         self.parts.get(1).map(String::as_str)
     }
 
-    /// Returns whether this is the ticket-granting service of a KDC.
+    /// Returns whether this is a KDC's ticket-granting service.
     pub(crate) fn is_ticket_granting(&self) -> bool {
         self.parts.first().is_some_and(|name| name == "krbtgt")
     }
 
-    /// Returns the ticket-granting service that clients of the realm `home` use to request tickets from the KDC of
-    /// `realm`.
+    /// Returns the ticket-granting service that clients in realm `home` use to request tickets from `realm`'s KDC.
     pub(crate) fn ticket_granting(realm: &str, home: &str) -> Self {
         Self {
             parts: vec!["krbtgt".to_owned(), realm.to_owned()],

@@ -1,5 +1,5 @@
-//! Replays recorded exchanges between Java's client and MIT's KDC, and compares the messages byte by byte. The keys
-//! were made for these recordings only.
+//! Replays recorded exchanges between Java's client and MIT's KDC, and compares the messages byte for byte. The keys
+//! were generated solely for these recordings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ impl Recording {
         }
     }
 
-    /// Begins an exchange with a new service.
+    /// Begins an exchange with a freshly created acceptor.
     fn exchange(&self) -> AcceptorExchange {
         let service = Principal::parse("zookeeper/localhost@EXAMPLE.COM").unwrap();
         Arc::new(Acceptor::new(service, self.keytab.path(), Duration::from_secs(300)).unwrap()).exchange()

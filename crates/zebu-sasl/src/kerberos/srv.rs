@@ -1,4 +1,4 @@
-//! Finds the KDCs of a realm in DNS: SRV records as in RFC 4120, section 7.2.3.2.
+//! Looks up a realm's KDCs using DNS SRV records (RFC 4120, section 7.2.3.2).
 //!
 //! Active Directory provides these records for all domain controllers. Many `krb5.conf` files therefore do not list any
 //! KDCs.
@@ -14,17 +14,17 @@ use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE
 use super::kdc::ask_by_udp;
 use crate::random;
 
-/// File with the name servers of this machine.
+/// The file that lists this machine's name servers.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
-/// Maximum number of name servers to ask, as in the C library.
+/// Maximum number of name servers to query, as in the C library.
 const NAME_SERVERS_MAX: usize = 3;
 const PORT: u16 = 53;
 /// Timeout for each TCP operation. TCP is used only for replies too large for a datagram.
 const TCP_TIME: Duration = Duration::from_secs(2);
-/// Names of the SRV records for UDP and TCP. KDCs that support only TCP have no record for UDP.
+/// SRV record names for UDP and TCP. TCP-only KDCs have no UDP record.
 const SERVICES: [&str; 2] = ["_kerberos._udp", "_kerberos._tcp"];
 
-/// Returns the KDCs of a realm as `host:port`, in the order they should be tried. The list is empty if DNS has no SRV
+/// Returns a realm's KDCs as `host:port`, in the order they should be tried. The list is empty if DNS has no SRV
 /// records for the realm.
 ///
 /// # Errors
@@ -63,7 +63,7 @@ fn kdcs_from(name_servers: &[SocketAddr], realm: &str) -> io::Result<Vec<String>
     last_error.map_or(Ok(Vec::new()), Err)
 }
 
-/// Asks one name server for the SRV records of a name.
+/// Queries one name server for `name`'s SRV records.
 fn ask(server: SocketAddr, name: &str) -> io::Result<Vec<String>> {
     let id = u16::from_be_bytes(random::key().map_err(io::Error::other)?);
     let mut query = Packet::new_query(id);

@@ -20,11 +20,11 @@ use super::principal::Principal;
 
 pub(super) const REALM: &str = "HOME";
 
-/// The principals and their keys, and settings for the tickets that the KDC issues.
+/// The test KDC's principals, their keys, and its ticket settings.
 #[derive(Clone)]
 pub(super) struct TestKdc {
     pub(super) entries: Vec<Entry>,
-    /// Seconds by which the KDC's clock is ahead.
+    /// How far ahead the KDC's clock runs, in seconds.
     pub(super) ahead: i64,
     pub(super) life: Duration,
     /// Makes the KDC reply "too big" to every datagram.
@@ -64,7 +64,7 @@ impl TestKdc {
         self.entries.iter().find(|entry| entry.principal == *principal)
     }
 
-    /// Returns the content of a keytab file with one principal's keys.
+    /// Returns the contents of a keytab file holding one principal's keys.
     pub(super) fn keytab(&self, name: &str) -> Vec<u8> {
         let name = principal(name);
         let own: Vec<Entry> = self
@@ -76,7 +76,7 @@ impl TestKdc {
         keytab_file(&own)
     }
 
-    /// Issues a ticket for `server` to `client`.
+    /// Issues `client` a ticket for `server`.
     pub(super) fn ticket(&self, client: &Principal, server: &Principal, session: &Key) -> Any {
         let now = time(self.now());
         let part = TicketPart {

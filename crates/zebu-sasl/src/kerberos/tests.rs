@@ -18,7 +18,7 @@ use crate::{ClientLogin, ClientStep, JaasFile, ServerLogin, Service, Step};
 
 const SKEW: Duration = Duration::from_secs(300);
 
-/// The files of a client and a service.
+/// Temporary files for a client and a service.
 struct Files {
     folder: tempfile::TempDir,
 }
@@ -53,7 +53,7 @@ impl Files {
     }
 }
 
-/// Passes tokens between both sides until one of them fails or both are done.
+/// Passes tokens between client and server until one fails or both are done.
 fn exchange(client: &Initiator, server: &Arc<Acceptor>) -> Result<String, KerberosError> {
     let mut client = client.exchange("zookeeper/localhost")?;
     let mut server = Arc::clone(server).exchange();
@@ -134,7 +134,7 @@ fn client_without_a_key_is_told_what_the_keytab_has() {
     );
 }
 
-/// Returns the error with which the service rejects a ticket issued to `bob` by `kdc`.
+/// Returns the service's error on rejecting a ticket that `kdc` issued to `bob`.
 fn refusal_of(kdc: &TestKdc) -> String {
     let (bob, service) = (principal("bob"), principal("zookeeper/localhost"));
     let key = Key::random(EncryptionType::Aes256Sha1).unwrap();

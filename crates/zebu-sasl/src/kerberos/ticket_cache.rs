@@ -17,7 +17,7 @@ const MAX_BYTES: u64 = 16 << 20;
 /// Prefixes of ticket cache types that MIT's library supports but zebu does not.
 const OTHER_TYPES: [&str; 5] = ["DIR:", "KEYRING:", "KCM:", "API:", "MEMORY:"];
 
-/// Returns the ticket-granting ticket of the cache's user, which is needed to request other tickets.
+/// Returns the cache owner's ticket-granting ticket, which is needed to request other tickets.
 pub(super) fn ticket_granting_ticket(path: &Path) -> Result<Credential, KerberosError> {
     let invalid = |problem: &str| KerberosError::InvalidFile {
         path: path.to_owned(),
@@ -41,8 +41,8 @@ pub(super) fn ticket_granting_ticket(path: &Path) -> Result<Credential, Kerberos
 
 /// Returns the default principal, and the credentials whose encryption types zebu supports.
 ///
-/// The file begins with `05 04` (version 4) or `05 03` (version 3). In version 4, a header with a length prefix
-/// follows. The default principal and the credentials fill the rest of the file.
+/// The file begins with `05 04` (version 4) or `05 03` (version 3). In version 4, a length-prefixed header follows. The
+/// default principal and the credentials make up the rest of the file.
 pub(super) fn parse(bytes: &[u8]) -> Option<(Principal, Vec<Credential>)> {
     let mut reader = Reader::new(bytes);
     let is_newest = match reader.take(2)? {

@@ -1,4 +1,4 @@
-//! Configuration changes that clients request.
+//! Configuration changes requested by clients.
 
 use alloc::borrow::ToOwned;
 use alloc::format;
@@ -11,7 +11,7 @@ use super::{ConfigVersion, Member, MemberAddress, QuorumConfig};
 use crate::Sid;
 use crate::quorum::HostPort;
 
-/// The reason why a configuration change is refused.
+/// Why a configuration change was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ChangeError {
@@ -24,9 +24,9 @@ pub enum ChangeError {
 }
 
 impl QuorumConfig {
-    /// Removes the servers in `leaving`, then adds the servers in `joining`. A joining server replaces an existing
-    /// server with the same id. Both arguments are comma-separated lists: `leaving` of server ids, `joining` of
-    /// complete `server.N=` lines. The version does not change.
+    /// Removes the servers in `leaving`, then adds those in `joining`. A joining server replaces any existing server
+    /// with the same id. Both arguments are comma-separated: `leaving` lists server ids, and `joining` lists complete
+    /// `server.N=` lines. The version does not change.
     ///
     /// # Errors
     /// If the configuration has groups, a list is malformed, or a joining server has no client port or uses an address

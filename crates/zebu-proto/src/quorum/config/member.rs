@@ -8,22 +8,22 @@ use core::fmt;
 use crate::quorum::HostPort;
 use crate::quorum::address::{JavaHost, canonical_host, port, split_host};
 
-/// One server of the configuration. Formatted as in Java ZooKeeper 3.8 and 3.9.
+/// A server in the configuration. Formatted as in Java ZooKeeper 3.8 and 3.9.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// The addresses to which the other servers connect: sorted, without duplicates, and never empty. Contains several
-    /// addresses only with `multiAddress.enabled`.
+    /// The addresses that other servers connect to: sorted, deduplicated and never empty. There can be more than one
+    /// only with `multiAddress.enabled`.
     pub addresses: Vec<MemberAddress>,
     /// Whether the server votes.
     pub role: Role,
-    /// The address for clients, which follows the first `;` of the line.
+    /// The client address, which follows the first `;` in the `server.N` line.
     pub client: Option<HostPort>,
-    /// The address for TLS clients, which follows the second `;` in the line. Java ZooKeeper writes this address from
-    /// release 3.10 on. Earlier releases refuse a configuration that contains it, so zebu reads it but never writes it.
+    /// The TLS client address, which follows the second `;` in the `server.N` line. Java ZooKeeper 3.10 and later write
+    /// this address. Earlier releases refuse a configuration that contains it, so zebu reads it but never writes it.
     pub secure_client: Option<HostPort>,
 }
 
-/// One unresolved address of a server. Each new connection resolves the host name again.
+/// An unresolved server address. The host name is resolved again for each new connection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MemberAddress {
     /// A host name or an IP address, without brackets, like [`HostPort::host`].
@@ -34,7 +34,7 @@ pub struct MemberAddress {
     pub election_port: u16,
 }
 
-/// The role of a server in the ensemble.
+/// A server's role in the ensemble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// A voting server.
@@ -54,7 +54,7 @@ impl Role {
         }
     }
 
-    /// The name in the configuration.
+    /// The role's name as written in the configuration.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -71,7 +71,7 @@ impl Member {
     /// Reads the value of a `server.N=` line.
     ///
     /// # Errors
-    /// If the text is malformed. The error contains the allowed syntax.
+    /// If the text is malformed. The error describes the expected syntax.
     ///
     /// Source: `QuorumPeer.QuorumServer.initializeWithAddressString`.
     pub fn parse(text: &str) -> Result<Self, String> {
@@ -174,7 +174,7 @@ impl fmt::Display for MemberAddress {
     }
 }
 
-/// Parses `[host:]port`. Without a host, the result has the wildcard address.
+/// Parses `[host:]port`. The host defaults to the wildcard address.
 fn client_address(text: &str) -> Option<HostPort> {
     if text.contains(':') {
         HostPort::parse(text)

@@ -1,4 +1,4 @@
-//! The servers of an ensemble and its quorum rule.
+//! An ensemble's servers and quorum rule.
 //!
 //! The same configuration format appears in `zoo.cfg` or a dynamic file, in election notifications, in NEWLEADER, in
 //! the transaction that changes the configuration, and in the data of `/zookeeper/config`. [`QuorumConfig`] represents
@@ -19,14 +19,14 @@ pub use self::member::{Member, MemberAddress, Role};
 pub use self::text::ConfigTextError;
 use crate::Sid;
 
-/// The version of a configuration: the zxid of the change that created it, or 0 if no leader has used it yet. Formatted
-/// as a hexadecimal number without a prefix.
+/// A configuration's version: the zxid of the change that created it, or 0 if no leader has used it yet. Formatted in
+/// hexadecimal with no prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigVersion(pub i64);
 
 impl ConfigVersion {
-    /// Parses a hexadecimal number. Returns `None` if the string contains anything but hexadecimal digits, such as a
-    /// sign.
+    /// Parses a hexadecimal number. Returns `None` if the string contains anything other than hex digits; even a sign
+    /// is rejected.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let digits = !text.starts_with(['+', '-']);
@@ -40,30 +40,30 @@ impl fmt::Display for ConfigVersion {
     }
 }
 
-/// The servers of the ensemble and its quorum rule. Empty for a standalone server.
+/// The ensemble's servers and quorum rule. Empty for a standalone server.
 ///
 /// Formatted as in Java ZooKeeper 3.8 and 3.9. [`QuorumConfig::parse`] reads this format.
 ///
 /// Source: `QuorumMaj`, `QuorumHierarchical` and `QuorumPeer.QuorumServer`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct QuorumConfig {
-    /// All servers by their ids (`server.N`).
+    /// All servers (`server.N`), keyed by id.
     pub members: BTreeMap<Sid, Member>,
-    /// The group (`group.N`) of each server. If empty, a simple majority is a quorum.
+    /// Each server's group (`group.N`). If empty, a simple majority is a quorum.
     pub groups: BTreeMap<Sid, i64>,
-    /// The weight (`weight.N`) of each server in its group. Participants that are not listed have weight 1.
+    /// Each server's weight (`weight.N`) within its group. Unlisted participants have weight 1.
     pub weights: BTreeMap<Sid, u64>,
-    /// The version (`version`).
+    /// The configuration version (the `version` key).
     pub version: ConfigVersion,
 }
 
 impl QuorumConfig {
-    /// The servers that vote.
+    /// The voting servers.
     pub fn participants(&self) -> impl Iterator<Item = (Sid, &Member)> {
         self.with_role(Role::Participant)
     }
 
-    /// The servers without a vote.
+    /// The non-voting servers.
     pub fn observers(&self) -> impl Iterator<Item = (Sid, &Member)> {
         self.with_role(Role::Observer)
     }
@@ -75,7 +75,7 @@ impl QuorumConfig {
             .filter(move |(_, member)| member.role == role)
     }
 
-    /// Whether this server votes.
+    /// Whether server `sid` is a voter.
     #[must_use]
     pub fn is_participant(&self, sid: Sid) -> bool {
         self.members
@@ -89,7 +89,7 @@ impl QuorumConfig {
         !self.groups.is_empty() || !self.weights.is_empty()
     }
 
-    /// The weight of a server's vote. A server of weight 0 cannot be elected.
+    /// A server's voting weight. A server with weight 0 cannot be elected.
     ///
     /// Without groups, every server has weight 1, even an unknown server. With groups, a server that belongs to no
     /// group has weight 0; Java ZooKeeper throws a `NullPointerException` in this case.
@@ -102,7 +102,7 @@ impl QuorumConfig {
         explicit.unwrap_or_else(|| u64::from(self.is_participant(sid)))
     }
 
-    /// Whether these servers form a quorum. Servers without a vote do not count.
+    /// Whether these servers form a quorum. Non-voting servers do not count.
     #[must_use]
     pub fn contains_quorum(&self, servers: &BTreeSet<Sid>) -> bool {
         self.contains_quorum_where(|sid| servers.contains(&sid))
@@ -153,7 +153,7 @@ impl QuorumConfig {
     /// Adds the setting from one line: `server.N`, `group.N`, `weight.N` or `version`.
     ///
     /// # Errors
-    /// If the line is invalid; the error names the allowed values.
+    /// If the line is invalid. The error lists the allowed values.
     pub fn add(&mut self, key: &str, value: &str) -> Result<(), String> {
         if key == "version" {
             self.version = ConfigVersion::parse(value).ok_or("a hexadecimal number")?;

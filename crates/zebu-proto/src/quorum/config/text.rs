@@ -12,20 +12,20 @@ use thiserror::Error;
 use super::QuorumConfig;
 use crate::{Sid, properties};
 
-/// The reason why a string is not a valid configuration.
+/// Why a string is not a valid configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigTextError {
-    /// A line is not valid in the syntax of Java properties files.
+    /// A line is not valid Java properties syntax.
     #[error("line {line}: \\u needs four hexadecimal digits")]
     Escape {
-        /// Number of the line, counted from 1.
+        /// 1-based line number.
         line: u32,
     },
     /// A line has an invalid key or value.
     #[error("line {line}: {key:?}={value:?}: allowed: {allowed}")]
     Line {
-        /// Number of the line, counted from 1.
+        /// 1-based line number.
         line: u32,
         /// The part of the line before the separator.
         key: String,
@@ -76,9 +76,9 @@ impl QuorumConfig {
 }
 
 impl fmt::Display for QuorumConfig {
-    /// Formats the configuration exactly like Java ZooKeeper 3.8 and 3.9. The servers come first. If there are groups,
+    /// Formats the configuration exactly as Java ZooKeeper 3.8 and 3.9 do. The servers come first. If there are groups,
     /// the groups and all weights follow. The version comes last, without a trailing newline. Servers, groups and
-    /// weights appear in the order in which a Java hash map iterates over them.
+    /// weights appear in Java hash map iteration order.
     ///
     /// Source: `QuorumMaj.toString`, `QuorumHierarchical.toString`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -137,8 +137,8 @@ mod tests {
 
     use super::*;
 
-    /// Parses `text`, and checks that the configuration is formatted as `printed`. Then checks that parsing `printed`
-    /// returns the same configuration.
+    /// Checks that `text` parses to a configuration that formats as `printed`, and that `printed` parses back to the
+    /// same configuration.
     fn check(text: &str, printed: &str) {
         let config = QuorumConfig::parse(text).unwrap();
         assert_eq!(config.to_string(), printed);

@@ -79,7 +79,7 @@ fn reconfigs(s: &mut Script<'_>) {
     s.reply("get-data/config", 8, 0x1_0000_0008, &data);
 }
 
-/// The data and ACL versions of the configuration node start at −1, and writing a configuration does not change them.
+/// The configuration node's data and ACL versions start at −1, and writing a configuration does not change them.
 fn config_stat(run: &Run, mzxid: i64, data_length: i32) -> Stat {
     Stat {
         mzxid: Zxid(mzxid),
@@ -153,8 +153,8 @@ fn removal(s: &mut Script<'_>) {
     s.reply("event/ttl-created", 15, 0x1_0000_0010, &Body::Created("/app/ttl", stat));
 }
 
-/// Checks the replies of the former leader after it was restarted without the other two servers. It then serves clients
-/// in read-only mode.
+/// Checks the former leader's replies after it is restarted without the other two servers and serves clients in
+/// read-only mode.
 fn read_only(s: &mut Script<'_>) {
     let request = ConnectRequest {
         read_only: Some(true),
@@ -163,7 +163,7 @@ fn read_only(s: &mut Script<'_>) {
     s.connect_request("connect/read-only", &request);
     let is_answer = |frame: &&super::Frame| frame.name == "connect/read-only" && frame.direction == Direction::Reply;
     let answer = s.frames.iter().copied().find(is_answer).unwrap();
-    // The session is created after the restart, by the server with id 3.
+    // The session is created by server 3 after the restart.
     let mut reader = Reader::new(&answer.payload[8..]);
     let session = SessionId(reader.long("sessionId").unwrap());
     assert_eq!(session.0 >> 56, 3);

@@ -26,7 +26,7 @@ use self::reply::Body;
 use super::fixture::{Direction, Frame, Release, Run, Setup, each_release, hex};
 use super::request_bytes;
 
-/// All groups of frames in the standalone server's fixture. Each group has one test.
+/// All frame groups in the standalone server's fixture. Each group has one test.
 const GROUPS: [&str; 30] = [
     "add-watch",
     "auth",
@@ -63,12 +63,12 @@ const GROUPS: [&str; 30] = [
 /// A sequence of frames. Each check removes the matching frame, and none may be left at the end.
 struct Script<'a> {
     run: &'a Run,
-    /// Prefix of the step names.
+    /// Step name prefix.
     prefix: &'a str,
     frames: VecDeque<&'a Frame>,
 }
 
-/// Checks all frames of a group, for each release.
+/// Checks every frame in a group, for each release.
 fn group(name: &str, check: impl Fn(&mut Script<'_>)) {
     assert!(GROUPS.contains(&name));
     let prefix = format!("{name}/");
@@ -78,7 +78,7 @@ fn group(name: &str, check: impl Fn(&mut Script<'_>)) {
     });
 }
 
-/// Checks all frames of a recording, for each release. `check` must use full step names, which include the group.
+/// Checks every frame in a recording, for each release. `check` must use full step names, which include the group.
 fn recording(setup: Setup, check: impl Fn(&mut Script<'_>)) {
     each_release(setup, |run| check_all(run, "", run.frames.iter().collect(), &check));
 }
@@ -120,7 +120,7 @@ impl<'a> Script<'a> {
         &self.frames.remove(at).unwrap().payload
     }
 
-    /// Checks that the next request in this step decodes to `expected`, and that `expected` is encoded to the same
+    /// Checks that the next request in this step decodes to `expected`, and that `expected` encodes back to the same
     /// bytes.
     #[track_caller]
     fn request(&mut self, name: &str, xid: i32, expected: &Request<'_>) {
@@ -139,7 +139,7 @@ impl<'a> Script<'a> {
         assert_ne!(hex(&request_bytes::encode(op, expected)), hex(body), "{name}");
     }
 
-    /// Checks that decoding the request fails in `field`, with an error of this kind.
+    /// Checks that decoding the request fails at `field` with this kind of error.
     #[track_caller]
     fn unreadable(&mut self, name: &str, op: OpCode, xid: i32, kind: DecodeErrorKind, field: &str) {
         let body = self.request_body(name, op.code(), xid);
@@ -147,7 +147,7 @@ impl<'a> Script<'a> {
         assert_eq!((error.kind, error.field), (kind, field), "{name}");
     }
 
-    /// Returns the record after the header of the next request.
+    /// Returns the next request's body, without its header.
     #[track_caller]
     fn request_body(&mut self, name: &str, op: i32, xid: i32) -> &'a [u8] {
         let payload = self.take(name, |frame| frame.direction == Direction::Request);
@@ -223,8 +223,8 @@ impl<'a> Script<'a> {
         assert_eq!(hex(&bytes), hex(body), "{name}");
     }
 
-    /// Checks the request and the response of the handshake in this step. The response contains the read-only byte if
-    /// the request does.
+    /// Checks the handshake request and response in this step. The response contains the read-only byte if the request
+    /// does.
     #[track_caller]
     fn connect(&mut self, name: &str, request: &ConnectRequest<'_>, timeout_ms: i32, session: SessionId) {
         self.connect_request(name, request);

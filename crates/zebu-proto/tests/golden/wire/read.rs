@@ -79,7 +79,7 @@ fn exists_frames() {
         );
         s.request("zero-byte", 24, &exists("/a\0b", false));
         s.error("zero-byte", 24, 0x51, ErrorCode::BadArguments);
-        // Any byte other than zero is true.
+        // Any non-zero byte is true.
         s.odd_request("any-true", 39, &exists("/raw", true));
         s.reply(
             "any-true",

@@ -1,4 +1,4 @@
-//! The records of replies.
+//! Reply records.
 
 use zebu_proto::client::MultiHeader;
 use zebu_proto::jute::{Reader, Write};
@@ -6,7 +6,7 @@ use zebu_proto::{AclList, ErrorCode, OpCode, Stat};
 
 use super::super::fixture::hex;
 
-/// The record that follows the header of a reply.
+/// The record that follows a reply header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Body<'a> {
     Nothing,
@@ -28,11 +28,11 @@ pub(crate) enum Body<'a> {
     Int(i32),
     /// A SetSASLResponse.
     Token(Option<&'a [u8]>),
-    /// A WhoAmIResponse: scheme and user of each identity.
+    /// A WhoAmIResponse: each identity's scheme and user.
     Clients(&'a [(&'a str, &'a str)]),
     /// A MultiResponse.
     Results(Vec<(OpCode, Self)>),
-    /// An element of a multi that failed, or that has no result because another element failed.
+    /// A multi element that failed, or that has no result because another element failed.
     Failed(i32),
 }
 
@@ -142,7 +142,7 @@ impl Body<'_> {
     }
 }
 
-/// A failed element of a multi.
+/// A failed multi element.
 pub(crate) fn failed(code: ErrorCode) -> (OpCode, Body<'static>) {
     (OpCode::Error, Body::Failed(code.code()))
 }

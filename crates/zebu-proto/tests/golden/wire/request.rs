@@ -1,16 +1,16 @@
-//! Short constructors for requests.
+//! Shorthand constructors for requests.
 
 use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType};
 use zebu_proto::{AclList, OpCode, RequestedAcl};
 
 use super::{path, paths};
 
-/// Builds a create request with the open ACL and no time to live.
+/// Builds a create request with the open ACL and no TTL.
 pub(super) fn create<'a>(op: OpCode, node: &'a str, data: Option<&'a [u8]>, flags: i32) -> Request<'a> {
     Request::Create(open_node(op, node, data, flags))
 }
 
-/// Builds a create request with the open ACL and a time to live of `ttl_ms` milliseconds.
+/// Builds a create request with the open ACL and a TTL of `ttl_ms` milliseconds.
 pub(super) fn create_with_ttl<'a>(node: &'a str, data: Option<&'a [u8]>, flags: i32, ttl_ms: i64) -> Request<'a> {
     Request::Create(CreateRequest {
         ttl_ms,
@@ -159,7 +159,7 @@ pub(super) fn get_children_element(node: &str) -> MultiOp<'_> {
     MultiOp::GetChildren { path: path(node) }
 }
 
-/// The operation in the request's header.
+/// Returns the opcode for the request's header.
 pub(super) fn op(request: &Request<'_>) -> OpCode {
     match request {
         Request::Create(create) => create.op,
