@@ -5,14 +5,14 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 pub(crate) use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm};
 
-/// Address in all certificates.
+/// Host address used in every certificate.
 const HOST: &str = "127.0.0.1";
 
 /// A certificate authority with an ECDSA key.
 pub(crate) struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
-    /// Creates an authority with this name.
+    /// Creates a certificate authority with the given name.
     pub(crate) fn new(name: &str) -> Result<Self> {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -26,7 +26,7 @@ impl Authority {
         self.0.pem()
     }
 
-    /// Returns a new private key for the algorithm `kind`, and a certificate for this key, in PEM format.
+    /// Returns a new private key for the algorithm `kind` and a matching certificate, in PEM format.
     pub(crate) fn issue(&self, kind: &'static SignatureAlgorithm) -> Result<String> {
         let key = KeyPair::generate_for(kind)?;
         let certificate = CertificateParams::new([HOST.to_owned()])?.signed_by(&key, &self.0)?;

@@ -1,4 +1,4 @@
-//! The context of a step: the workspace, a log, and a way to run commands.
+//! A step's execution context: the workspace, a log, and a way to run commands.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
@@ -24,10 +24,10 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// One check that passed.
+    /// A tally with one passed check.
     pub const ONE_PASSED: Self = Self { passed: 1, failed: 0 };
 
-    /// Adds the counts of both tallies.
+    /// Returns the sum of the two tallies.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
         Self {
@@ -68,17 +68,17 @@ impl Context {
         })
     }
 
-    /// The folders of the checkout.
+    /// Paths to the folders in the checkout.
     pub fn workspace(&self) -> &Workspace {
         &self.workspace
     }
 
-    /// The step's log.
+    /// Path to the step's log.
     pub fn log_path(&self) -> &Path {
         &self.log_path
     }
 
-    /// Writes a line to the log and shows it as the current activity of the step.
+    /// Writes a line to the log and shows it as the step's current activity.
     pub fn say(&self, line: &str) {
         self.progress.detail(line);
         write_line(&self.log, line);
@@ -114,8 +114,8 @@ impl Context {
         Ok(output)
     }
 
-    /// Like [`Context::run`], but a command that fails is not an error. Returns whether the command succeeded, together
-    /// with its output.
+    /// Like [`Context::run`], but does not treat a failed command as an error. Returns whether the command succeeded,
+    /// along with its output.
     ///
     /// # Errors
     /// When the command cannot be started or waited for.

@@ -1,4 +1,4 @@
-//! Installation of the programs and libraries that steps need: Debian packages, a Python environment, Java libraries.
+//! Installs the programs and libraries that steps need: Debian packages, a Python environment and Java libraries.
 //!
 //! Everything is installed in the target folder, except for Debian packages.
 
@@ -29,15 +29,15 @@ pub enum Need {
     CClient,
     /// The Go toolchain.
     Go,
-    /// The program `ss`, which shows sockets.
+    /// The `ss` tool, which lists sockets.
     Iproute2,
     /// The newest Java ZooKeeper from Maven with its libraries.
     MavenZooKeeper,
     /// The newest Java ZooKeeper 3.8 from Maven with its libraries.
     MavenZooKeeper38,
-    /// The tests of the Java client and of Curator, with their dependencies, from Maven.
+    /// The Java client and Curator test suites and their dependencies, from Maven.
     JavaClientTests,
-    /// The program `strace`, which records system calls.
+    /// The `strace` tool, which records system calls.
     Strace,
     /// Python 3 with its standard library.
     Python,
@@ -49,7 +49,7 @@ pub enum Need {
     Kdc,
     /// The Prometheus server with `promtool`.
     Prometheus,
-    /// For clients with TLS: OpenSSL, and the source of the C client.
+    /// OpenSSL and the C client's source code, needed for TLS clients.
     SecureClients,
 }
 
@@ -203,7 +203,7 @@ pub fn missing(workspace: &Workspace, needs: &[Need]) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Installs the Debian packages of all missing requirements with one command.
+/// Installs the Debian packages for all missing requirements in a single command.
 fn install_packages(context: &Context, absent: &[Need]) -> Result<()> {
     let packages: BTreeSet<&str> = absent.iter().flat_map(|need| need.packages()).copied().collect();
     if packages.is_empty() {

@@ -1,4 +1,4 @@
-//! Output of a run: progress while a step runs, and the table of results at the end.
+//! Test run output: progress while a step is running, and the results table at the end.
 
 use std::io::{IsTerminal as _, stderr};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -10,10 +10,10 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use crate::context::Tally;
 
-/// Interval between the "still running" messages when the output is not a terminal.
+/// Interval between "still running" messages when the output is not a terminal.
 const STILL_RUNNING: Duration = Duration::from_secs(30);
 
-/// The standard error stream, which all steps of a run share.
+/// The standard error stream, shared by all steps in a test run.
 #[derive(Clone, Debug)]
 pub struct Screen {
     bars: MultiProgress,
@@ -29,7 +29,7 @@ impl Screen {
         }
     }
 
-    /// Prints text above the progress displays. Output from several threads is never mixed.
+    /// Prints text above the progress displays. Output from different threads is never interleaved.
     fn print(&self, text: &str) {
         self.bars.suspend(|| eprintln!("{text}"));
     }
@@ -41,7 +41,7 @@ impl Default for Screen {
     }
 }
 
-/// When to print the lines of a step.
+/// When to print a step's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Printing {
     /// Print each line immediately, because no other step is running.
@@ -50,7 +50,7 @@ pub enum Printing {
     AtTheEnd,
 }
 
-/// Progress display of a running step: a spinner on a terminal, plain lines elsewhere.
+/// Progress display for a running step: a spinner on a terminal, plain lines elsewhere.
 #[derive(Clone, Debug)]
 pub struct Progress {
     screen: Screen,
@@ -60,7 +60,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Prints the title of the only step that is running, and starts its progress display.
+    /// Prints the title of a step that runs alone, and starts its progress display.
     pub fn start(position: usize, total: usize, name: &str, what: &str) -> Self {
         Self::start_on(&Screen::new(), Printing::AtOnce, position, total, name, what)
     }
@@ -101,14 +101,14 @@ impl Progress {
         progress
     }
 
-    /// Shows the current activity of the step. Does nothing if the output is not a terminal.
+    /// Shows the step's current activity. Does nothing if the output is not a terminal.
     pub fn detail(&self, line: &str) {
         if self.screen.terminal {
             self.bar.set_message(line.to_owned());
         }
     }
 
-    /// Prints a permanent line.
+    /// Prints a line that stays on the screen.
     pub fn line(&self, line: &str) {
         match &self.held {
             Some(held) => held
@@ -119,7 +119,7 @@ impl Progress {
         }
     }
 
-    /// Removes the spinner, and prints the buffered lines, followed by the closing line of the step.
+    /// Removes the spinner, then prints the buffered lines and the step's closing line.
     pub fn finish(&self, line: &str) {
         self.bar.finish_and_clear();
         self.line(line);
@@ -130,7 +130,7 @@ impl Progress {
     }
 }
 
-/// Reports every half minute that the step is still running. Does nothing on a terminal.
+/// Reports every 30 seconds that the step is still running. Does nothing on a terminal.
 #[derive(Debug)]
 pub struct Heartbeat {
     done: Option<Sender<()>>,
@@ -138,7 +138,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Starts the reports for the step `name`.
+    /// Starts the periodic "still running" messages for the step `name`.
     pub fn start(name: &str, progress: &Progress) -> Self {
         if progress.screen.terminal {
             return Self {
@@ -178,7 +178,7 @@ pub struct StepReport {
     pub name: &'static str,
     /// Number of passed and failed checks.
     pub tally: Tally,
-    /// Duration of the step.
+    /// How long the step took.
     pub took: Duration,
     /// For a failed step, its reported results followed by its error. Empty if the step passed.
     pub said: Vec<String>,
@@ -191,8 +191,8 @@ impl StepReport {
     }
 }
 
-/// Returns the last output lines of every failed step. They are printed last, so that even a long output ends with the
-/// reasons for the failures. Empty if all steps passed.
+/// Returns the last few output lines of every failed step, or nothing if all passed. They are printed last, so that
+/// even a long run ends with the reasons for its failures.
 pub fn failures(reports: &[StepReport]) -> String {
     const LINES_MAX: usize = 40;
     let mut text = String::new();

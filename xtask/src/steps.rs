@@ -15,9 +15,9 @@ use crate::{chaos, handover, interop, migration};
 /// One step of the test run.
 #[derive(Debug)]
 pub struct Step {
-    /// Name on the command line and in the table of results.
+    /// Name used on the command line and in the results table.
     pub name: &'static str,
-    /// Purpose, in one line.
+    /// One-line description of the step's purpose.
     pub what: &'static str,
     /// Required programs and libraries besides the Rust toolchain.
     pub needs: &'static [Need],
@@ -39,7 +39,7 @@ pub enum Machine {
     Spare(&'static str),
 }
 
-/// Every step, in the order of the run.
+/// All steps, in the order they run.
 pub const STEPS: &[Step] = &[
     Step {
         name: "format",

@@ -20,7 +20,7 @@ use crate::role_output::RoleOutput;
 /// Reason reported when a learner loses its connection to the leader, for example when the leader restarts.
 pub const LEADER_LOST: &str = "the connection to the leader is lost";
 
-/// An action of a learner. The driver may carry out each action immediately, in order.
+/// An action requested by a learner. The driver may carry out each action immediately, in order.
 ///
 /// While it carries out [`LearnerEffect::Truncate`], [`LearnerEffect::LoadSnapshot`] or
 /// [`LearnerEffect::InstallSnapshot`], the driver must hold back the leader's messages.
@@ -34,10 +34,10 @@ pub enum LearnerEffect {
     SaveAcceptedEpoch(Epoch),
     /// Make `currentEpoch` durable, then call [`Peer::current_epoch_saved`](crate::Peer::current_epoch_saved).
     SaveCurrentEpoch(Epoch),
-    /// Remove all transactions after this one from the disk, including newer snapshots, and load the tree from disk
-    /// again. Then call [`Peer::truncated`](crate::Peer::truncated).
+    /// Remove all transactions after this zxid from disk, along with any newer snapshots, and reload the tree from
+    /// disk. Then call [`Peer::truncated`](crate::Peer::truncated).
     Truncate(Zxid),
-    /// Read a whole tree from the connection to the leader and replace the current tree with it. Then call
+    /// Read a full tree from the leader connection, replacing the current tree. Then call
     /// [`Peer::snapshot_loaded`](crate::Peer::snapshot_loaded).
     LoadSnapshot,
     /// Replace the history on disk with the loaded tree, and raise `currentEpoch` to the epoch of the tree's last
@@ -58,7 +58,7 @@ pub enum LearnerEffect {
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
 const NO_HISTORY: Zxid = Zxid(-1);
 
-/// The progress of a learner.
+/// How far a learner has progressed in joining its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Connecting,
@@ -66,7 +66,7 @@ enum Stage {
     Introduced,
     /// Saving `acceptedEpoch`.
     SavingAccepted,
-    /// The learner has accepted the epoch, and waits for DIFF, TRUNC or SNAP.
+    /// The learner has accepted the epoch and is waiting for DIFF, TRUNC or SNAP.
     Promised,
     Truncating,
     Loading,
@@ -76,7 +76,7 @@ enum Stage {
     Installing,
     /// Appending the received history to the log, stopping at the first transaction of another epoch, if any.
     Logging,
-    /// Saving this epoch as `currentEpoch`.
+    /// Saving the given epoch as `currentEpoch`.
     SavingCurrent(Epoch),
     /// The learner has acknowledged the history.
     Acknowledged,
@@ -88,7 +88,7 @@ enum Stage {
 /// The identity that a learner sends to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// The id of this server.
+    /// This server's id.
     pub(crate) sid: Sid,
     /// Whether this server is an observer.
     pub(crate) is_observer: bool,
@@ -120,11 +120,11 @@ pub struct Learner {
     /// Whether to report an empty history, so that the leader sends the whole tree. Set if this server's data cannot be
     /// trusted, or if its log could not be truncated where the leader asked.
     wants_snapshot: bool,
-    /// Proposals that are not applied yet.
+    /// Proposals that have not been applied yet.
     pending: VecDeque<Proposal>,
     /// Number of `pending` proposals that have been appended to the log.
     appended: usize,
-    /// The last proposal, or the end of the history if there is none.
+    /// Zxid of the last proposal, or the end of the history if there are no proposals.
     last: Zxid,
     /// The last transaction before `NEWLEADER`.
     history_end: Zxid,
@@ -132,7 +132,7 @@ pub struct Learner {
     committed: Zxid,
     /// Configuration that the leader sent with `NEWLEADER`.
     leaders_config: Option<Arc<QuorumConfig>>,
-    /// Proposed configuration changes that are not applied yet.
+    /// Proposed configuration changes that have not been applied yet.
     reconfigs: VecDeque<Reconfig>,
     /// The last transaction that is durable on this server.
     flushed: Zxid,
@@ -145,7 +145,7 @@ pub struct Learner {
 type Effects = Vec<RoleOutput<LearnerEffect>>;
 
 impl Learner {
-    /// Creates the learner role of a server that connects to `leader`. `history` must end with the server's last
+    /// Creates the learner role for a server connecting to `leader`. `history` must end with the server's last
     /// transaction.
     pub(crate) fn new(
         identity: Identity,
@@ -193,7 +193,7 @@ impl Learner {
         (self.stage == Stage::Broadcast).then_some(self.epoch)
     }
 
-    /// Returns whether this server has reported its accepted epoch, and the leader has not answered yet.
+    /// Returns whether this server has reported its accepted epoch and is still waiting for the leader's reply.
     pub(crate) fn is_introduced(&self) -> bool {
         self.stage == Stage::Introduced
     }
@@ -208,7 +208,7 @@ impl Learner {
         self.stage == Stage::Installing
     }
 
-    /// The leader of this server.
+    /// This server's leader.
     #[must_use]
     pub const fn leader(&self) -> Sid {
         self.leader
@@ -220,7 +220,7 @@ impl Learner {
         &self.history
     }
 
-    /// Keeps in memory the transactions that this server's observers still need: see [`RecentHistory::keep_after`].
+    /// Retains the in-memory transactions that this server's observers still need. See [`RecentHistory::keep_after`].
     pub(crate) const fn keep_after(&mut self, zxid: Option<Zxid>) {
         self.history.keep_after(zxid);
     }
@@ -230,7 +230,7 @@ impl Learner {
         self.flushed
     }
 
-    /// Time at which to call [`Learner::tick`] next.
+    /// When to next call [`Learner::tick`].
     #[must_use]
     pub(crate) fn deadline(&self) -> Millis {
         self.heard_at.plus(self.silence_ms_max()).plus(1)
@@ -243,8 +243,8 @@ impl Learner {
         }
     }
 
-    /// Ends the role and returns the server's history. It now includes everything appended to the log, committed or
-    /// not. Returns `None` if a tree from the leader is not on disk yet; the history must then be read from disk.
+    /// Ends the role and returns the server's history, including everything appended to the log, committed or not.
+    /// Returns `None` if a tree received from the leader is not on disk yet; the history must then be read from disk.
     #[must_use]
     pub(crate) fn into_history(mut self) -> Option<RecentHistory> {
         if self.is_snapshot_pending {
@@ -385,7 +385,7 @@ impl Learner {
         false
     }
 
-    /// Injects a fault: this server follows leaders of past epochs.
+    /// Injects a fault that makes this server follow leaders from past epochs.
     #[cfg(feature = "faults")]
     pub(crate) const fn take_any_epoch(&mut self) {
         self.takes_any_epoch = true;
@@ -551,10 +551,8 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration received from the leader, unless it belongs to an uncommitted change. Such a change
-    /// must wait for its commit (Java ZooKeeper does not wait). Any other configuration is committed, because a quorum
-    /// has accepted it together with the history. The two cases are distinguished by version, because observers do not
-    /// receive the proposal itself.
+    /// Records a commit. Nothing is applied until the leader is established, because a transaction might still have to
+    /// be rolled back.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -568,15 +566,17 @@ impl Learner {
         }
     }
 
-    /// Saves the leader's configuration before the history is complete. Once it has the complete history, this server
-    /// could become leader, and would then need that configuration.
+    /// Committed proposals stay pending only during synchronization, so searching the queue is rarely necessary.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
         }
     }
 
-    /// Handles `NEWLEADER`, which marks the end of the history.
+    /// Activates the configuration received from the leader, unless it comes from an uncommitted change. In that case,
+    /// activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is already committed,
+    /// because a quorum accepted it along with the history. The version tells the two cases apart, since observers
+    /// never receive the proposal itself.
     fn history_is_complete(&mut self, epoch: Epoch, out: &mut Effects) {
         if epoch != self.epoch {
             return self.leave("the leader's epoch has changed", out);
@@ -653,8 +653,8 @@ impl Learner {
         }
         self.stage = Stage::Acknowledged;
         self.acknowledge_history(out);
-        // Acknowledge the proposals of this epoch too. Some may be part of the history, and others may have arrived
-        // while the history was being logged.
+        // Acknowledge this epoch's proposals too. Some may be part of the history, and others may have arrived while
+        // the history was being logged.
         self.acknowledge(out);
         self.append(out);
     }

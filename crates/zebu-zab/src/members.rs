@@ -1,4 +1,4 @@
-//! The members of the ensemble and their quorums.
+//! Ensemble membership and quorums.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -7,21 +7,21 @@ use alloc::vec::Vec;
 use zebu_proto::quorum::{ConfigVersion, HostPort, MemberAddress, QuorumConfig};
 use zebu_proto::{Sid, Zxid};
 
-/// The committed configuration, and the last proposed one if it is newer. While both exist, each decision needs a
-/// quorum of both.
+/// The committed configuration, plus the last proposed one if it is newer. While both exist, every decision needs a
+/// quorum in each.
 #[derive(Clone, Debug)]
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server has only seen reported by other servers. Decisions do not need a quorum
-    /// of it, but a server elected by its voters may lead.
+    /// A newer configuration that this server knows of only from other servers. Decisions do not need a quorum in it,
+    /// but a server elected by its voters may lead.
     heard: Option<Arc<QuorumConfig>>,
-    /// Whether the members may change.
+    /// Whether the membership can change.
     is_dynamic: bool,
 }
 
 impl Members {
-    /// Creates members that never change.
+    /// Creates a fixed membership.
     #[must_use]
     pub const fn new(committed: Arc<QuorumConfig>) -> Self {
         Self {
@@ -32,8 +32,8 @@ impl Members {
         }
     }
 
-    /// Creates the membership of an ensemble that can be reconfigured while its servers run (`reconfigEnabled`).
-    /// `last_seen` is the newest configuration change that is not known to be committed.
+    /// Creates a membership that can be reconfigured at runtime (`reconfigEnabled`). `last_seen` is the newest
+    /// configuration change not known to be committed.
     #[must_use]
     pub fn dynamic(committed: Arc<QuorumConfig>, last_seen: Option<Arc<QuorumConfig>>) -> Self {
         let mut members = Self {
@@ -48,7 +48,7 @@ impl Members {
         members
     }
 
-    /// Returns whether the members may change while the servers run.
+    /// Returns whether the membership can change at runtime.
     #[must_use]
     pub const fn is_dynamic(&self) -> bool {
         self.is_dynamic
@@ -60,8 +60,7 @@ impl Members {
         self.last_seen.is_some()
     }
 
-    /// Records the last configuration that was proposed, according to this server's log. It replaces any other
-    /// uncommitted configuration.
+    /// Records the last proposed configuration in this server's log, replacing any other uncommitted configuration.
     pub fn see(&mut self, config: Arc<QuorumConfig>) {
         self.last_seen = Some(config).filter(|config| config.version > self.committed.version);
     }
@@ -109,8 +108,8 @@ impl Members {
             .collect()
     }
 
-    /// Forgets a configuration change whose transaction is not in the log, which ends with `last`. Returns whether a
-    /// change was forgotten.
+    /// Forgets a configuration change whose transaction is missing from the log. `last` is the log's last zxid. Returns
+    /// whether a change was forgotten.
     ///
     /// This cannot lose a committed change: every quorum would include a voter with a longer history, so a server
     /// lacking the change could not become leader. Java ZooKeeper continues to require a quorum of the unlogged
@@ -147,14 +146,14 @@ impl Members {
         &self.committed
     }
 
-    /// The newest configuration that was proposed, or the committed one if no change is in progress.
+    /// The most recently proposed configuration, or the committed one if no change is in progress.
     #[must_use]
     pub fn last_seen(&self) -> &Arc<QuorumConfig> {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether to accept another server's committed configuration. Its `version` must be higher than that of
-    /// this server's committed configuration. `own` is the configuration version in this server's data.
+    /// Returns whether to accept another server's committed configuration. Its `version` must be higher than this
+    /// server's committed version. `own` is the configuration version in this server's data.
     ///
     /// A configuration older than `own` is ignored, unless `own` belongs to a possibly uncommitted change. Otherwise, a
     /// server that has left the ensemble and restarts with an unversioned configuration could re-form the old ensemble
@@ -175,13 +174,13 @@ impl Members {
         self.configs().any(|config| config.is_participant(sid))
     }
 
-    /// Returns whether a server may lead. Its vote must have a weight above 0.
+    /// Returns whether a server may lead, which requires a voting weight above 0.
     #[must_use]
     pub fn may_lead(&self, sid: Sid) -> bool {
         self.committed.weight(sid) > 0
     }
 
-    /// Returns the voters of the committed configuration and of the last proposed one.
+    /// Returns the voters in the committed and last proposed configurations.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<Sid> {
         self.configs()
@@ -189,8 +188,8 @@ impl Members {
             .collect()
     }
 
-    /// Returns whether the servers for which `has` is true form a quorum of both the committed configuration and the
-    /// last proposed one. In each configuration, only its voters count.
+    /// Returns whether the servers for which `has` is true form a quorum in both the committed and the last proposed
+    /// configuration. Each configuration counts only its own voters.
     ///
     /// Source: `SyncedLearnerTracker.hasAllQuorums`.
     #[must_use]
@@ -235,7 +234,7 @@ fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bo
 }
 
 /// Returns whether the leader may keep its role under a new configuration. It must still be a voter, and its addresses
-/// must not have changed. A leader that was not in the previous configuration is already being reached at its new
+/// must be unchanged. If the leader was not in the previous configuration, other servers already reach it at its new
 /// addresses.
 ///
 /// Source: `Leader.getDesignatedLeader`.

@@ -18,7 +18,7 @@ use crate::catch_up::{CatchUp, Committed, LOST, LogRead, LogReads, Next, SyncLim
 use crate::history::{LogPart, Proposal, RecentHistory};
 use crate::leader::{LeaderEffect, LearnerId, Times};
 
-/// The progress of an observer.
+/// An observer's synchronization stage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Connected,
@@ -44,11 +44,12 @@ struct Observer {
     deadline: Millis,
     /// Number of unanswered pings.
     pings: u32,
-    /// Progress of sending the history to the observer. `None` once the observer has acknowledged the history.
+    /// Tracks how much of the history has been sent to the observer. `None` once the observer has acknowledged the
+    /// history.
     catch_up: Option<CatchUp>,
 }
 
-/// The follower's data that its observers need.
+/// The follower state needed to serve observers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerState<'a> {
     /// Committed transactions that are kept in memory.
@@ -76,7 +77,7 @@ impl<'a> FollowerState<'a> {
 pub struct ObserverMaster {
     me: Sid,
     times: Times,
-    /// The epoch of the leader; `None` until this server follows an established leader.
+    /// The leader's epoch; `None` until this server is following an established leader.
     epoch: Option<Epoch>,
     observers: BTreeMap<LearnerId, Observer>,
     /// Last transaction that was sent to all synchronized observers.
@@ -88,7 +89,7 @@ pub struct ObserverMaster {
 type Effects = Vec<LeaderEffect>;
 
 impl ObserverMaster {
-    /// Creates the observer master of a server that does not follow an established leader yet.
+    /// Creates an observer master for a server that is not yet following an established leader.
     pub(crate) const fn new(me: Sid, times: Times) -> Self {
         Self {
             me,
@@ -101,18 +102,18 @@ impl ObserverMaster {
         }
     }
 
-    /// Begins to serve observers. Called when the epoch of this server's leader is established.
+    /// Starts serving observers. Called once the leader's epoch is established.
     pub(crate) fn begin(&mut self, epoch: Epoch, history: &RecentHistory) {
         self.epoch = Some(epoch);
         self.relayed = history.last();
     }
 
-    /// Time at which to call [`ObserverMaster::tick`] next. `None` without observers.
+    /// When to next call [`ObserverMaster::tick`]. `None` if there are no observers.
     pub(crate) fn deadline(&self) -> Option<Millis> {
         (!self.observers.is_empty()).then_some(self.next_ping)
     }
 
-    /// Returns whether this connection belongs to an observer of this server.
+    /// Returns whether connection `id` belongs to one of this server's observers.
     pub(crate) fn has_observer(&self, id: LearnerId) -> bool {
         self.observers.contains_key(&id)
     }
@@ -251,7 +252,7 @@ impl ObserverMaster {
         out.push(LeaderEffect::Send(id, LeaderMessage::leader_info(epoch)));
     }
 
-    /// Starts to send the history to an observer.
+    /// Starts sending the history to an observer.
     fn synchronize(
         &mut self,
         id: LearnerId,
@@ -329,7 +330,7 @@ impl ObserverMaster {
         }
     }
 
-    /// Registers an observer for new transactions.
+    /// Registers an observer to receive new transactions.
     fn register(&mut self, id: LearnerId, follower: FollowerState<'_>, now: Millis, out: &mut Effects) {
         let Some(epoch) = self.epoch else { return };
         self.set_stage(id, Stage::Syncing, now);
@@ -425,7 +426,7 @@ impl ObserverMaster {
         }
     }
 
-    /// Closes the connections of silent observers and sends pings.
+    /// Disconnects silent observers and sends pings.
     pub(crate) fn tick(&mut self, follower: FollowerState<'_>, now: Millis, out: &mut Effects) {
         if self.observers.is_empty() || now < self.next_ping {
             return;

@@ -23,18 +23,18 @@ use crate::members::{Members, may_stay};
 use crate::observer_master::{FollowerState, ObserverMaster};
 use crate::role_output::RoleOutput;
 
-/// The settings of a server.
+/// A server's settings.
 #[derive(Clone, Debug)]
 pub struct PeerConfig {
-    /// Id of this server.
+    /// This server's id.
     pub sid: Sid,
-    /// Members of the ensemble.
+    /// Ensemble membership.
     pub members: Members,
     /// Whether this server is an observer: it logs transactions and serves clients, but has no vote.
     pub is_observer: bool,
-    /// Time limits of the leader and learner roles.
+    /// Timeouts for the leader and learner roles.
     pub times: Times,
-    /// Time limits of an election.
+    /// Election timeouts.
     pub election: ElectionTimes,
     /// Whether this server may have lost data: its data directory is empty, but the ensemble may not be. Such a server
     /// must not vote until it has received a leader's history.
@@ -46,9 +46,9 @@ pub struct PeerConfig {
 pub enum Effect {
     /// Send a notification on the election port.
     Notify(Outgoing),
-    /// An action of the leader role, or of a follower that serves observers.
+    /// An action requested by the leader role, or by a follower that serves observers.
     Lead(LeaderEffect),
-    /// An action of the learner role.
+    /// An action requested by the learner role.
     Learn(LearnerEffect),
     /// Open the quorum port, because this server may become the leader.
     OpenQuorumPort,
@@ -71,7 +71,7 @@ pub enum Effect {
     },
 }
 
-/// The current role of a server.
+/// A server's current role.
 #[derive(Debug)]
 enum Role {
     /// Waiting for all transactions logged in the previous role to be durable and applied. Holds the in-memory history,
@@ -82,7 +82,7 @@ enum Role {
     Learning(Learner, ObserverMaster),
 }
 
-/// A server of an ensemble.
+/// A server in an ensemble.
 #[derive(Debug)]
 pub struct Peer {
     config: PeerConfig,
@@ -120,7 +120,8 @@ pub struct Faults {
     /// Whether this server, when leading, may ask a learner to truncate to a transaction missing from the learner's
     /// log. Java leaders do this.
     pub truncates_anywhere: bool,
-    /// Whether this server, as learner, forgets a configuration change before a leader's tree replaces its transaction.
+    /// Whether this server, as a learner, forgets a configuration change too early: before the leader's tree has
+    /// replaced the transaction that made the change.
     pub forgets_changes: bool,
 }
 
@@ -146,8 +147,8 @@ impl Faults {
 type Effects = Vec<Effect>;
 
 impl Peer {
-    /// Creates a server that has loaded its data. `recent` holds the last transactions of its history. The first call
-    /// of [`Peer::settled`] begins the first election.
+    /// Creates a server that has loaded its data. `recent` holds its most recent transactions. The first call to
+    /// [`Peer::settled`] starts the first election.
     #[must_use]
     pub fn new(config: PeerConfig, own: OwnHistory, recent: RecentHistory) -> Self {
         let standing = Standing {
@@ -190,8 +191,8 @@ impl Peer {
     }
 
     /// Limits how long an elected server waits for a quorum of voters to report their accepted epochs
-    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Past the limit, the server gives up as soon as one of its supporters
-    /// starts a new election. Without a limit, the server waits as long as a quorum is still possible.
+    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Once the limit has passed, the server gives up as soon as one of its
+    /// supporters starts a new election. With no limit, it waits as long as a quorum is still possible.
     #[must_use]
     pub fn with_epoch_wait(self, ms_max: Option<u64>) -> Self {
         Self {
@@ -209,7 +210,7 @@ impl Peer {
         }
     }
 
-    /// The state of this server, as sent in notifications.
+    /// This server's state, as sent in election notifications.
     #[must_use]
     pub const fn state(&self) -> PeerState {
         self.election.state()
@@ -227,7 +228,7 @@ impl Peer {
         self.config.is_observer
     }
 
-    /// The leader role, if this server leads.
+    /// The leader role, if this server is leading.
     #[must_use]
     pub const fn as_leader(&self) -> Option<&Leader> {
         match &self.role {
@@ -236,7 +237,7 @@ impl Peer {
         }
     }
 
-    /// The learner role, if this server follows or observes a leader.
+    /// The learner role, if this server is following or observing a leader.
     #[must_use]
     pub const fn as_learner(&self) -> Option<&Learner> {
         match &self.role {
@@ -264,8 +265,8 @@ impl Peer {
         }
     }
 
-    /// Returns the epoch of the other servers' leader if this server refuses to join it. That happens when this server
-    /// has transactions from a later epoch.
+    /// If this server refuses to join the leader that the other servers follow, returns that leader's epoch. A server
+    /// refuses when it has transactions from a later epoch.
     #[must_use]
     pub fn older_leader(&self) -> Option<Epoch> {
         self.election.older_leader()
@@ -277,7 +278,7 @@ impl Peer {
         self.own
     }
 
-    /// Time at which to call [`Peer::tick`] next. Any other call may change this time.
+    /// When to next call [`Peer::tick`]. Any other method call may change this deadline.
     #[must_use]
     pub fn deadline(&self) -> Option<Millis> {
         match &self.role {
@@ -345,8 +346,8 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // The saved epoch alone does not restore trust. It is saved before its first transaction is logged, and the
-        // history may contain such transactions.
+        // Saving an epoch is not enough to trust this server's data again. An epoch is saved before any of its
+        // transactions are logged, and the leader's history may include some of them.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
@@ -363,8 +364,8 @@ impl Peer {
         self.learn(out, |learner, effects| learner.flushed(zxid, effects));
     }
 
-    /// Reports that the log was truncated. `wanted` is the transaction in [`LearnerEffect::Truncate`]. The log now ends
-    /// with `last`, and the tree contains all transactions up to `last`.
+    /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
+    /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
         // Forget a truncated configuration change before logging anything else. Otherwise, later transactions with
         // higher zxids would make it look as if the change were still in the log.
@@ -406,7 +407,7 @@ impl Peer {
         }
     }
 
-    /// Reports that a learner has connected to a leader's quorum port, or to a follower's port for observers.
+    /// Reports that a learner has connected to a leader's quorum port or a follower's observer port.
     pub fn learner_connected(&mut self, id: LearnerId, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, _| leader.connected(id, now));
         self.serve_observers(out, |observers, _, _| observers.connected(id, now));
@@ -430,7 +431,7 @@ impl Peer {
         }
     }
 
-    /// Reports progress in receiving the leader's snapshot. This resets the timeout for the leader, because the whole
+    /// Reports progress in receiving the leader's snapshot. This resets the leader's timeout, because the whole
     /// transfer may take longer than `initLimit`.
     pub fn leader_sends(&mut self, now: Millis) {
         if let Role::Learning(learner, _) = &mut self.role {
@@ -541,8 +542,8 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // Keep a later change for as long as its transaction is on disk. The learner reports the leader's
-                // configuration again when the tree is installed.
+                // Keep a newer configuration change as long as its transaction is still on disk. The learner reports
+                // the leader's configuration again once the tree is installed.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),
@@ -576,7 +577,7 @@ impl Peer {
         }
     }
 
-    /// Calls `act` with the [`ObserverMaster`] and the current state of this follower.
+    /// Calls `act` with the [`ObserverMaster`] and this follower's current state.
     fn serve_observers(
         &mut self,
         out: &mut Effects,

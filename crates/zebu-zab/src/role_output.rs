@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-/// An action for the driver, or an event that the peer must handle. `E` is the effect type of the role.
+/// An action for the driver, or an event that the peer must handle. `E` is the role's effect type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RoleOutput<E> {
     /// An action for the driver.

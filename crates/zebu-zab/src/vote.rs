@@ -1,10 +1,10 @@
-//! Votes. A vote names a candidate for leader, with the epoch and zxid used to rank candidates.
+//! Election votes. A vote names a candidate for leader, along with the epoch and zxid used to rank candidates.
 
 use core::cmp::Ordering;
 
 use zebu_proto::{Sid, Zxid};
 
-/// Value of the leader, zxid and epoch fields in notifications from a server that proposes no leader.
+/// Placeholder for the leader, zxid and epoch fields in a notification whose sender proposes no leader.
 pub const NO_PROPOSAL: i64 = i64::MIN;
 
 /// A proposed leader.
@@ -21,7 +21,7 @@ pub struct Vote {
 }
 
 impl Vote {
-    /// The vote of a server that proposes no leader.
+    /// The vote sent by a server that proposes no leader.
     pub const NONE: Self = Self {
         leader: Sid(NO_PROPOSAL),
         zxid: Zxid(NO_PROPOSAL),
@@ -123,7 +123,7 @@ mod tests {
             }),
             "another leader"
         );
-        // Servers that run an old release of Java ZooKeeper do not update the epoch in their votes.
+        // Old Java ZooKeeper releases do not update the epoch in their votes.
         assert!(one.agrees(&ballot(vote(4, 1, 3), 9, false, false)));
         assert!(
             !one.agrees(&Ballot {

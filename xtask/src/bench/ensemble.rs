@@ -66,7 +66,7 @@ impl Loss {
     }
 }
 
-/// Runs all measurements of ensembles.
+/// Runs all ensemble benchmarks.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
@@ -235,7 +235,7 @@ fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     let is_over = AtomicBool::new(false);
     let (took, received, latencies) = thread::scope(|scope| -> Result<_> {
         let writer = scope.spawn(|| write_until(address, &is_over));
-        // Ignore the first seconds of writes, while the JVM is still compiling.
+        // Ignore the first few seconds of writes, while the JVM is still compiling.
         thread::sleep(Duration::from_secs(2));
         let began = Instant::now();
         let served = ensemble

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use zebu_testkit::workspace::Workspace;
 
-/// Number of writes in the disk probe. A few hundred are enough for a median, and take only a fraction of a second.
+/// Number of writes in the disk probe. A few hundred are enough for a median and take only a fraction of a second.
 const PROBE_WRITES: usize = 200;
 /// Size in bytes of each write in the disk probe: one page.
 const PROBE_BYTES: usize = 4096;
@@ -23,13 +23,13 @@ const PROBE_BYTES: usize = 4096;
 pub struct Environment {
     /// Date and time of the run, in UTC.
     pub date: String,
-    /// The commit that was built, followed by `+` if there were uncommitted changes.
+    /// The commit that was built, with a `+` suffix if there were uncommitted changes.
     pub commit: String,
-    /// Model name of the processor.
+    /// CPU model name.
     pub cpu: String,
     /// Number of cores available to this program.
     pub cores: usize,
-    /// Memory of the machine, in MiB.
+    /// Total system memory, in MiB.
     pub memory_mib: u64,
     /// Kernel release.
     pub kernel: String,
@@ -39,13 +39,12 @@ pub struct Environment {
     pub fdatasync_us: f64,
     /// First line of `java -version`.
     pub java: String,
-    /// Load average over the last minute before the run.
+    /// One-minute load average before the benchmark run.
     pub load_average: f64,
 }
 
 impl Environment {
-    /// Collects information about the machine and the installed software. `folder` is the folder that the servers will
-    /// write to.
+    /// Collects information about the machine and its software. `folder` is where the servers will write their data.
     ///
     /// # Errors
     /// When the folder cannot be written to.
@@ -123,8 +122,8 @@ fn output(program: &str, arguments: &[&str], folder: &Path) -> String {
         .to_owned()
 }
 
-/// Returns the median time to write and flush a page. The pages are written one after the other into a preallocated
-/// file, as in a transaction log.
+/// Returns the median time to write and flush a page. Pages are written sequentially to a preallocated file, as in a
+/// transaction log.
 fn fdatasync_us(folder: &Path) -> Result<f64> {
     let path = folder.join("probe");
     let page = [7; PROBE_BYTES];

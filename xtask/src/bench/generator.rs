@@ -13,10 +13,10 @@ use serde::de::DeserializeOwned;
 /// from its log; the limit also allows for slow machines.
 const SERVING_WITHIN_SECONDS: u32 = 120;
 
-/// One kind of load.
+/// A load pattern to benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Workload {
-    /// Name in the table of results.
+    /// Name shown in the results table.
     pub name: &'static str,
     /// Operation: `get` or `set`.
     pub op: &'static str,
@@ -31,7 +31,7 @@ pub struct Workload {
 /// A server to measure.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// Address to which the generator connects.
+    /// Address that the load generator connects to.
     pub address: SocketAddr,
     /// Process id.
     pub pid: u32,
@@ -44,9 +44,9 @@ pub struct Outcome {
     pub ops_per_second: f64,
     /// Latencies.
     pub latency_us: Latency,
-    /// CPU time of the server per operation, in microseconds.
+    /// Server CPU time per operation, in microseconds.
     pub server_cpu_us_per_op: f64,
-    /// CPU time of the generator per operation, in microseconds.
+    /// Load generator CPU time per operation, in microseconds.
     pub generator_cpu_us_per_op: f64,
     /// TLS version and cipher suite. `None` without TLS.
     pub tls: Option<String>,
@@ -57,11 +57,11 @@ pub struct Outcome {
 pub struct Arrivals {
     /// New sessions per second.
     pub arrivals_per_second: f64,
-    /// Time that a client needs to connect and open a session.
+    /// Time for a client to connect and open a session.
     pub latency_us: Latency,
-    /// CPU time of the server per session, in microseconds.
+    /// Server CPU time per session, in microseconds.
     pub server_cpu_us_per_arrival: f64,
-    /// CPU time of the generator per session, in microseconds.
+    /// Load generator CPU time per session, in microseconds.
     pub generator_cpu_us_per_arrival: f64,
     /// TLS version and cipher suite. `None` without TLS.
     pub tls: Option<String>,
@@ -80,11 +80,11 @@ pub struct Latency {
     pub max: f64,
 }
 
-/// The load generator's program file.
+/// Handle to the load generator executable.
 #[derive(Clone, Debug)]
 pub struct Generator {
     binary: PathBuf,
-    /// Folder with the certificates for TLS: `ca.pem` and `client.pem`.
+    /// Folder containing the TLS certificates `ca.pem` and `client.pem`.
     certificates: Option<PathBuf>,
 }
 
@@ -138,7 +138,7 @@ impl Generator {
     /// Runs 32 clients that repeatedly connect, open a session and close it.
     ///
     /// # Errors
-    /// When a client gets no session.
+    /// When a client fails to open a session.
     pub fn arrivals(&self, server: Target, warm_up_seconds: u32, seconds: u32) -> Result<Arrivals> {
         let mut command = self.command("arrivals", &server.address.to_string());
         for (option, value) in [
@@ -182,8 +182,8 @@ impl Generator {
         Ok(all.iter().map(|waits| waits.max_ms).fold(0.0, f64::max))
     }
 
-    /// Connects mock observers to the quorum port of an idle leader whose last transaction is `zxid`. Some read their
-    /// connection and some stall. After `seconds`, returns how many transactions the slowest reader has received.
+    /// Connects mock observers to the quorum port of an idle leader whose last transaction is `zxid`. Some keep
+    /// reading; the others stall. After `seconds`, returns how many transactions the slowest reader has received.
     ///
     /// # Errors
     /// When a mock observer that keeps reading loses its connection.
@@ -216,7 +216,7 @@ impl Generator {
         Ok(tree.znodes_per_second)
     }
 
-    /// Creates one znode with this many children.
+    /// Creates one znode with the given number of children.
     ///
     /// # Errors
     /// See [`Generator::load`].

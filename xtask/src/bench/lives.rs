@@ -1,8 +1,8 @@
 //! Measures memory use and startup time.
 //!
 //! Each server goes through these stages: start with an empty directory, idle, fill with a million znodes, kill,
-//! restart with the existing data, stop normally, restart. The startup time is measured from just before the process is
-//! created until a client has a session.
+//! restart with the existing data, stop cleanly, restart. Startup time runs from just before the process is spawned
+//! until a client has a session.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ use super::procfs::{Memory, collect_garbage, settle};
 use super::report::{Better, Metric, Results};
 use super::{Bench, Seat, say};
 
-/// Number of znodes that the generator creates: a root, 1000 parents, and 1000 children of each parent.
+/// Number of znodes that the generator creates: a root, 1000 parents, and 1000 children per parent.
 const TREE_ZNODES: u64 = 1_001_001;
 
 /// Measures startup time and memory use, first with an empty data directory and then with a million znodes. The two
@@ -233,7 +233,7 @@ fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }
 
-/// Describes the contents of a data directory: number and disk usage of the logs and of the snapshots.
+/// Summarizes a data directory: how many logs and snapshots it holds, and how much disk space each kind uses.
 fn files(folder: &Path) -> Result<String> {
     use std::os::unix::fs::MetadataExt as _;
 
@@ -256,7 +256,7 @@ fn files(folder: &Path) -> Result<String> {
                 .blocks();
         }
     }
-    // `st_blocks` counts blocks of 512 bytes, regardless of the file system's block size.
+    // `st_blocks` counts 512-byte blocks, regardless of the file system's block size.
     let mib = blocks.map(|blocks| blocks / 2048);
     Ok(format!(
         "{} logs ({} MiB), {} snapshots ({} MiB)",

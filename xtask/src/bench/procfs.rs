@@ -1,4 +1,4 @@
-//! Figures from the kernel and the JVM about a running server: CPU time, memory, and received bytes.
+//! Kernel and JVM statistics for a running server: CPU time, memory use and bytes received.
 
 use std::fs;
 use std::process::Command;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 
-/// Memory of a process, in MiB.
+/// A process's memory use, in MiB.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Memory {
     /// Resident memory, with shared pages counted in full (`VmRSS`).
@@ -19,7 +19,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// Reads the current memory use of a process.
+    /// Reads a process's current memory use.
     ///
     /// # Errors
     /// When the process does not exist or belongs to another user.
@@ -34,10 +34,10 @@ impl Memory {
     }
 }
 
-/// Makes a JVM collect all garbage. Returns the size of the heap that is still in use, in MiB.
+/// Forces a full garbage collection in a JVM. Returns the amount of heap still in use, in MiB.
 ///
 /// # Errors
-/// When `jcmd` fails or the format of its output is unknown.
+/// When `jcmd` fails or its output format is not recognized.
 pub fn collect_garbage(pid: u32) -> Result<f64> {
     jcmd(pid, "GC.run")?;
     used_heap_mib(&jcmd(pid, "GC.heap_info")?)

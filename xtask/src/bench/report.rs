@@ -1,4 +1,4 @@
-//! Stores the figures of each pair of measurements, and formats them as a table for people and as JSON for programs.
+//! Stores paired measurements, and formats them as a human-readable table and as machine-readable JSON.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -25,7 +25,7 @@ pub enum Better {
 /// A measured quantity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Metric {
-    /// Group of rows in the table.
+    /// The table section that this metric appears in.
     pub group: String,
     /// Name of the quantity.
     pub name: &'static str,
@@ -101,13 +101,13 @@ impl Results {
 pub struct Record {
     /// The machine and its software versions.
     pub environment: Environment,
-    /// The profile's name.
+    /// Name of the benchmark profile.
     pub profile: String,
     /// Name of the baseline.
     pub baseline: String,
     /// Name of the contender.
     pub contender: String,
-    /// Options of the JVM.
+    /// JVM options.
     pub jvm_flags: Vec<String>,
     /// Configuration lines that both servers share.
     pub zoo_cfg: Vec<String>,
@@ -158,7 +158,7 @@ impl Record {
         text
     }
 
-    /// Writes the table and the JSON into this folder. Returns the base name shared by the two files.
+    /// Writes the Markdown table and the JSON to `folder`. Returns the base name shared by the two files.
     ///
     /// # Errors
     /// When a file cannot be written.

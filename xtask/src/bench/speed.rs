@@ -41,7 +41,7 @@ const WORKLOADS: [Workload; 4] = [
     },
 ];
 
-/// Runs every workload against both servers, one after the other.
+/// Runs every workload against each of the two servers in turn.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
@@ -58,7 +58,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
     Ok(())
 }
 
-/// Runs these workloads against two running servers. The first server is the baseline.
+/// Runs the given workloads against two running servers. The first server is the baseline.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.

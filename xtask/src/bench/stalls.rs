@@ -34,7 +34,7 @@ const SESSION_MS: u32 = 10_000;
 const READING_OBSERVERS: u16 = 20;
 const STALLED_OBSERVERS: u16 = 10;
 const WRITES_PER_SECOND: u32 = 20_000;
-/// Extra time that the mock observers stay connected beyond the duration of the load, in seconds.
+/// How many seconds the mock observers stay connected after the load ends.
 const MARGIN_SECONDS: u32 = 3;
 
 /// Runs all measurements, and returns their tables.
@@ -153,7 +153,7 @@ fn monitored(server: SocketAddr, name: &str) -> Result<f64> {
     Ok(reported(server, "mntr", &format!("{name}\t"))?.parse()?)
 }
 
-/// Returns the rest of the line that begins with `label` in the answer to a four-letter word.
+/// Sends a four-letter word, finds the reply line that starts with `label`, and returns the rest of that line.
 fn reported(server: SocketAddr, word: &str, label: &str) -> Result<String> {
     let answer = four_letter_word(server, word)?;
     let value = answer.lines().find_map(|line| line.strip_prefix(label));

@@ -34,7 +34,7 @@ const WORKLOADS: [Workload; 2] = [
     },
 ];
 
-/// Runs all measurements with TLS.
+/// Runs all TLS benchmarks.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
@@ -79,7 +79,7 @@ fn start(bench: &Bench, seat: Seat, certificates: &Path) -> Result<(Server, Targ
     let certificates = certificates.display();
     let config = bench
         .config()?
-        // Java accepts TLS only with Netty.
+        // Java ZooKeeper supports TLS only with Netty.
         .line("serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory")
         .line(format!("secureClientPort={port}"))
         .line("secureClientPortAddress=127.0.0.1")

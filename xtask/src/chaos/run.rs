@@ -31,13 +31,13 @@ use zebu_testkit::workspace::Workspace;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 const READY_WITHIN: Duration = Duration::from_secs(90);
-/// Size of each server's disk: much more than the logs and snapshots of a run need.
+/// Size of each server's disk. Far more than one chaos run needs for its logs and snapshots.
 const DISK_MIB: u32 = 128;
-/// How long clients continue after the last fault. At least one write must succeed during this time.
+/// How long clients keep running after the last fault. At least one write must succeed during this time.
 const CALM: Duration = Duration::from_secs(3);
 /// Maximum number of violations of each kind to print. `violations.txt` contains all of them.
 const SHOWN: usize = 4;
-/// Maximum number of characters to print per violation. Lists of children can be long.
+/// Maximum number of characters to print per violation. Lists of child nodes can be long.
 const SHOWN_CHARS: usize = 500;
 
 /// Performs one chaos run. The calling process must already be isolated in its own namespaces. Returns `true` if all
@@ -80,7 +80,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     outcome.map(|_| passed)
 }
 
-/// The results of a run.
+/// The results of a chaos run.
 struct Findings {
     report: Report,
     records: Vec<Record>,
@@ -110,7 +110,7 @@ fn end_at_signals() -> Result<()> {
 
 fn setup() -> Setup {
     Setup {
-        // Use a quarter of the usual tick length, so that a run includes many elections and expired sessions.
+        // Use a quarter of the usual tick length, so that a chaos run sees many elections and session expirations.
         tick_ms: 500,
         init_limit_ticks: 20,
         sync_limit_ticks: 5,
@@ -274,7 +274,7 @@ fn conclude(findings: &Findings, options: &Options, folder: &Path) -> Result<boo
     Ok(wrong.is_empty() && planted)
 }
 
-/// Prints only the first findings of each kind, because one fault often causes many.
+/// Prints only the first few findings of each kind, because one fault often causes many.
 fn show(findings: &[String]) {
     let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
     for text in findings {
@@ -287,7 +287,7 @@ fn show(findings: &[String]) {
     println!("  by kind: {shown:?}");
 }
 
-/// Inserts violations into the history, one at a time, and checks that each of them is found.
+/// Plants violations in the history one at a time, and checks that each is detected.
 fn planted(findings: &Findings, options: &Options) -> Result<bool> {
     let plants = match options.plant {
         Some(plant) => vec![plant],

@@ -1,4 +1,4 @@
-//! False digest mismatches that Java ZooKeeper reports although the tree is correct.
+//! Spurious digest mismatches that Java ZooKeeper reports even though the tree is correct.
 //!
 //! `DataTree.processTxn` changes the tree first and records the new digest afterwards. If another thread writes a
 //! snapshot between these steps, the tree in the snapshot contains the transaction, but `FileSnap.serialize` appends
@@ -18,7 +18,7 @@ use super::wire;
 /// The last transaction in a snapshot's tree, and the last transaction covered by the snapshot's digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Snapshot {
-    /// The last transaction in the tree: the `pzxid` of the root, because each transaction of a
+    /// The last transaction in the tree. This is the root's `pzxid`, because every transaction in a
     /// [`super::history::History`] creates a child of the root.
     last: i64,
     /// Zxid of the last transaction covered by the digest.
@@ -27,7 +27,7 @@ struct Snapshot {
 
 /// Returns how many digest mismatches a Java server wrongly reports each time it loads this data directory.
 pub(super) fn false_alarms(data: &Path) -> u64 {
-    // Ignore errors, because the folder does not exist before the member's first start.
+    // Ignore errors, because the folder does not exist until the member has started for the first time.
     let entries = fs::read_dir(data.join("version-2")).into_iter().flatten().flatten();
     let snapshots = entries.filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Returns the number of false mismatches that a snapshot causes. `name` is the zxid in its file name, `txns` is
-    /// the number of transactions in its tree, and `digest` is the last transaction that its digest includes.
+    /// Returns how many false mismatches a snapshot causes. `name` is the zxid in its file name, `txns` is the number
+    /// of transactions in its tree, and `digest` is the last transaction covered by its digest.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

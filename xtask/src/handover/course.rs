@@ -24,9 +24,9 @@ const POLL: Duration = Duration::from_millis(2);
 pub(super) struct Promise {
     /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
     pub(super) accepted: u32,
-    /// The epoch whose leader's history the member has claimed to have.
+    /// The epoch of the leader whose history the member claims to have.
     pub(super) current: u32,
-    /// The zxid up to which the member has claimed to have all transactions.
+    /// The zxid up to which the member claims to have every transaction.
     pub(super) last: i64,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Lists of uncommitted transactions that only the member may have. Each list is stored with the number of
-    /// committed transactions before it.
+    /// Sequences of uncommitted transactions that only the member may have. Each is paired with the number of committed
+    /// transactions that precede it.
     tails: Vec<(usize, Vec<i64>)>,
     /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
@@ -46,7 +46,7 @@ pub(super) struct Knowledge {
 /// The end of a member's history: the number of committed transactions, and the number of uncommitted ones after them.
 type Place = (usize, usize);
 
-/// How to check whether a member's tree equals the leader's: the port to query, and the number of false digest
+/// Parameters for checking that a member's tree matches the leader's: the port to query, and the number of false digest
 /// mismatches to ignore.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counters {
@@ -59,23 +59,23 @@ pub(super) struct Counters {
     pub(super) overlooks_commits: bool,
 }
 
-/// The steps of one run of a member, in order.
+/// What happens during one run of a member, in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
-    /// Number of transactions committed in the member's absence during the two previous epochs.
+    /// Number of transactions committed over the two previous epochs while the member was away.
     pub(super) missed: u32,
     /// Synchronization method. `None` selects the method that a real leader would use.
     pub(super) way: Option<Way>,
     /// Number of transactions that are proposed and committed after the synchronization.
     pub(super) proposals: u32,
-    /// Number of further transactions that are proposed but never committed.
+    /// Number of additional transactions that are proposed but never committed.
     pub(super) uncommitted: u32,
     /// Whether the member becomes the leader. If it does, the other fields have no effect.
     pub(super) leads: bool,
 }
 
 impl Stretch {
-    /// A run that checks the state of a member: it synchronizes the member and commits two new transactions.
+    /// A run that checks a member's state by synchronizing it and committing two new transactions.
     pub(super) const PROBE: Self = Self {
         missed: 0,
         way: None,
@@ -175,8 +175,8 @@ impl Knowledge {
         }
     }
 
-    /// Makes a newly started member the leader, by simulating the other voters and a follower until the member serves
-    /// clients. Returns the port of the simulated follower.
+    /// Makes a newly started member the leader by simulating the other voters and a follower until the member serves
+    /// clients. Returns the simulated follower's port.
     pub(super) fn follow(
         &mut self,
         voters: &Leader,
@@ -202,8 +202,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Leads a newly started member for one run, and checks the member's state. While waiting, calls `look`, which must
-    /// fail if the member has exited.
+    /// Acts as the leader of a newly started member for one run, and checks the member's state. While waiting, calls
+    /// `look`, which must fail if the member has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,
@@ -224,7 +224,7 @@ impl Knowledge {
         for _ in 0..stretch.proposals {
             link.commit_next(&mut self.history)?;
         }
-        // Java ZooKeeper loads the directory again after a truncation, so it counts the false mismatches twice.
+        // Java ZooKeeper reloads the data directory after a truncation, so it counts the false mismatches twice.
         let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
         let counters = Counters {
             false_alarms: counters.false_alarms * loads,
@@ -298,7 +298,7 @@ impl Knowledge {
         self.tails.extend(before.tails.iter().cloned());
     }
 
-    /// Returns the last committed transaction that the member has acknowledged, and so must not lose.
+    /// Returns the last committed transaction that the member has acknowledged and therefore must not lose.
     pub(super) fn last_in_common(&self) -> i64 {
         match self.place(self.promise.last) {
             Some((common, more)) if more > 0 => self.history.up_to(common).last(),

@@ -29,7 +29,7 @@ pub(super) enum Loss {
 }
 
 impl Loss {
-    /// Description for reports.
+    /// Returns a description for use in reports.
     pub(super) fn what(self) -> &'static str {
         match self {
             Self::Nothing => "killed",
@@ -49,7 +49,7 @@ pub(super) struct Image {
 }
 
 impl Image {
-    /// Reads a folder.
+    /// Reads a folder's contents into an image.
     pub(super) fn read(root: &Path) -> Result<Self> {
         let mut image = Self::default();
         image.add(root, Path::new(""))?;
@@ -76,7 +76,7 @@ impl Image {
         Ok(())
     }
 
-    /// Writes the image into a new folder. Zeros at the end of a file become a hole and take no space.
+    /// Writes the image to a new folder. Trailing zeros in a file become a hole and take no space.
     pub(super) fn write(&self, root: &Path) -> Result<()> {
         fs::create_dir_all(root)?;
         for folder in &self.folders {
@@ -340,7 +340,7 @@ impl Content {
 mod tests {
     use super::*;
 
-    /// Returns the names and contents of the files after a crash.
+    /// Returns the names and contents of the files left after a crash.
     fn left(disk: &Disk, loss: Loss) -> String {
         disk.after(loss).listing()
     }

@@ -14,10 +14,10 @@ use super::leader::{PATIENCE, POLL, PROTOCOL};
 use super::voters::Vote;
 use super::wire::{self, Packet};
 
-/// Server id of the follower.
+/// The simulated follower's server id.
 const SID: i64 = 1;
 
-/// The connection to a member that leads.
+/// A connection to a member that is acting as leader.
 #[derive(Debug)]
 pub(super) struct Follower {
     stream: TcpStream,
@@ -41,17 +41,17 @@ impl Follower {
         Ok(Self { stream })
     }
 
-    /// Returns the local port of the connection.
+    /// Returns the connection's local port.
     pub(super) fn port(&self) -> Result<u16> {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Accepts the member's epoch. Reports the epoch and zxid of the member's vote as the follower's own.
+    /// Accepts the member's epoch, reporting the epoch and zxid from the member's vote as the follower's own.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);
         wire::int(&mut info, PROTOCOL);
-        // The version of the configuration.
+        // Configuration version.
         wire::long(&mut info, 0);
         self.send(wire::FOLLOWERINFO, 0, &info)?;
         let epoch = epoch_of(self.expect(wire::LEADERINFO)?.zxid);

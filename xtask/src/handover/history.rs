@@ -1,4 +1,4 @@
-//! The committed transactions of an ensemble, with the expected digest of the tree after each of them.
+//! An ensemble's committed transactions, each with the tree digest expected after applying it.
 //!
 //! Each transaction creates one child of the root, named after the transaction's zxid, and carries a digest of the
 //! whole tree. If a member misses a transaction or keeps a truncated one, it therefore counts a mismatch at the next
@@ -16,14 +16,14 @@ const CREATE: i32 = 1;
 const DIGEST_VERSION: i32 = 2;
 /// Session id used in every transaction. The session's client is connected to another member.
 const SESSION: i64 = 0x0100_0000_0000_0001;
-/// Key that stands for the open ACL in a snapshot. The open ACL gives everyone all permissions.
+/// The key for the open ACL in a snapshot. The open ACL gives everyone all permissions.
 const OPEN_ACL: i64 = -1;
 /// How many times the zxid is repeated in a node's data. This makes a transaction longer than a disk sector, so that it
 /// can be partially written.
 const DATA_REPEATS: usize = 70;
-/// Timestamp of every transaction. Servers accept any value.
+/// Timestamp used for every transaction. Servers accept any value.
 const TIME_MS: i64 = 1_700_000_000_000;
-/// Nodes that every tree has: the root, `/zookeeper`, and below that `config` and `quota`.
+/// Nodes that every tree has: the root, `/zookeeper`, and its children `config` and `quota`.
 const BUILT_IN: [&str; 4] = ["", "/zookeeper", "/zookeeper/config", "/zookeeper/quota"];
 
 /// Builds a transaction id from an epoch and a counter.
@@ -90,7 +90,7 @@ impl History {
         shorter
     }
 
-    /// Appends a transaction with this zxid, which must be higher than all earlier ones.
+    /// Appends a transaction with the given zxid, which must be higher than all earlier ones.
     pub(super) fn push(&mut self, zxid: i64) -> Arc<Txn> {
         let creates = i32::try_from(self.txns.len() + 1).unwrap_or(i32::MAX);
         let node = Node::created_by(zxid);
@@ -146,7 +146,7 @@ fn digest_of_built_in(creates: i32, last: i64) -> u64 {
     digest("").wrapping_add(digest("/zookeeper"))
 }
 
-/// A node with the nonzero fields of its stat.
+/// A node, with only its nonzero stat fields.
 struct Node {
     path: String,
     data: Vec<u8>,

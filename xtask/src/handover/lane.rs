@@ -21,7 +21,7 @@ use crate::ports;
 use crate::random::Random;
 use crate::server::Product;
 
-/// Fault kind reported when a server does not start.
+/// Fault kind reported when a server fails to start.
 const REFUSED: &str = "refused";
 
 /// How many times to restart a failed server on the same files.
@@ -45,11 +45,11 @@ struct Case<'a> {
     java: Option<JavaAlone>,
 }
 
-/// Results of starting each Java release on a directory that a Java server left.
+/// Results of starting each Java release on a data directory left by a Java server.
 pub(super) struct JavaAlone {
     /// Whether at least one release starts on the directory and passes all checks.
     copes: bool,
-    /// The kinds of faults in the other releases.
+    /// The kinds of faults seen in the releases that failed.
     faults: BTreeSet<String>,
 }
 
@@ -76,7 +76,7 @@ struct Verdict {
     excused: usize,
     /// Kinds of faults that have already been reported in full.
     known: BTreeSet<String>,
-    /// Number of further faults of an already reported kind. Their details appear only in the log.
+    /// Number of additional faults of a kind already reported. Their details appear only in the log.
     alike: usize,
 }
 
@@ -99,7 +99,7 @@ impl<'a> Lane<'a> {
         }
     }
 
-    /// Records a scenario and checks the directories that its crashes leave.
+    /// Records a scenario and checks the data directory left by each possible crash.
     pub(super) fn judge(&mut self, plan: &Plan, scenario: &'static Scenario, product: Product) -> Tally {
         let name = format!("{} {}", product.name(), scenario.name);
         self.context.say(&format!("{name}: it {}", scenario.what));
@@ -158,12 +158,12 @@ impl<'a> Lane<'a> {
         Ok((crashes, knowledge))
     }
 
-    /// Starts the servers in `order` on the directory that the crash left, one after the other.
+    /// Starts each server in `order`, in turn, on the data directory left by the crash.
     fn hand_on(&mut self, case: &mut Case<'_>, order: &[Product], verdict: &mut Verdict) {
         let mut knowledge = case.knowledge.clone();
         let mut image = case.crash.image.clone();
         for (number, product) in order.iter().enumerate() {
-            // Failures that involve only Java servers do not count as failures of zebu.
+            // Failures that involve only Java servers are not counted against zebu.
             let is_ours = case.product == Product::Zebu || order[..=number].contains(&Product::Zebu);
             let before = knowledge.clone();
             match self.live(case.scenario.lines, *product, &image, &mut knowledge) {
@@ -265,7 +265,7 @@ impl<'a> Lane<'a> {
         ));
     }
 
-    /// Starts a server on a directory and checks the server. Returns the resulting directory.
+    /// Starts a server on a data directory and checks its state. Returns the directory that it leaves behind.
     fn live(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &mut Knowledge) -> Result<Image> {
         let home = self.home();
         image.write(&home.data())?;
@@ -342,7 +342,7 @@ impl<'a> Lane<'a> {
     }
 }
 
-/// Returns the kind of a fault: the first word of its message.
+/// Returns a fault's kind, which is the first word of its message.
 fn kind(error: &anyhow::Error) -> String {
     let text = error.to_string();
     text.split([':', ' ']).next().unwrap_or_default().to_owned()

@@ -1,4 +1,4 @@
-//! A simulated leader. It reads the state that the member reports, and synchronizes the member with a chosen method.
+//! A simulated leader. It reads the state that the member reports, then synchronizes the member using a chosen method.
 //!
 //! Real leaders would take seconds to reach each test situation. The simulated leader sets up the situation directly,
 //! and records what the member has acknowledged.
@@ -17,7 +17,7 @@ use super::voters::{Candidate, Vote, Voters};
 use super::wire::{self, Packet};
 use crate::ports;
 
-/// Version of the protocol, in `LEADERINFO`.
+/// Protocol version sent in `LEADERINFO`.
 pub(super) const PROTOCOL: i32 = 0x1_0000;
 /// Timeout for a connection or a reply. A JVM under strace can take 12 seconds to start.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
@@ -45,7 +45,7 @@ pub(super) struct Claim {
     pub(super) last: i64,
 }
 
-/// The ports of the simulated servers.
+/// The simulated servers' ports.
 #[derive(Debug)]
 pub(super) struct Leader {
     voters: Voters,
@@ -57,7 +57,7 @@ pub(super) struct Leader {
 pub(super) struct Link {
     stream: TcpStream,
     epoch: u32,
-    /// The lines of the configuration.
+    /// Configuration lines to send with `NEWLEADER`.
     config: String,
 }
 
@@ -88,7 +88,7 @@ impl Leader {
         ))
     }
 
-    /// Returns the first vote of the member.
+    /// Returns the member's first vote.
     pub(super) fn vote(&self) -> Option<Vote> {
         self.voters.vote()
     }
@@ -169,7 +169,7 @@ impl Link {
         self.expect_ack(begin)
     }
 
-    /// Proposes a transaction of this epoch and waits until the member has acknowledged it.
+    /// Proposes a transaction in the current epoch and waits for the member to acknowledge it.
     pub(super) fn propose(&mut self, history: &mut History) -> Result<i64> {
         let last = history.last();
         let next = if epoch_of(last) == self.epoch {
@@ -183,14 +183,14 @@ impl Link {
         Ok(next)
     }
 
-    /// Proposes a transaction of this epoch, and commits it when the member has acknowledged it.
+    /// Proposes a transaction in the current epoch and commits it once the member has acknowledged it.
     pub(super) fn commit_next(&mut self, history: &mut History) -> Result<()> {
         let zxid = self.propose(history)?;
         self.send(wire::COMMIT, zxid, &[])
     }
 
-    /// Waits for the acknowledgement of `zxid`. After a synchronization, Java ZooKeeper may also acknowledge individual
-    /// transactions of the history.
+    /// Waits for the member to acknowledge `zxid`. After synchronizing, Java ZooKeeper may also acknowledge individual
+    /// transactions from the history.
     fn expect_ack(&mut self, zxid: i64) -> Result<()> {
         loop {
             let ack = self.expect(wire::ACK)?;
@@ -201,7 +201,7 @@ impl Link {
         }
     }
 
-    /// Reads the next packet other than a ping. The packet must be of type `kind`.
+    /// Reads the next packet, skipping pings. The packet must be of type `kind`.
     fn expect(&mut self, kind: i32) -> Result<Packet> {
         loop {
             let packet = Packet::read(&mut self.stream).with_context(|| format!("no packet of type {kind} came"))?;

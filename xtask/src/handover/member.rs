@@ -28,11 +28,11 @@ const MEMBERS_MAX: usize = 500;
 /// Time limit for a member to close its sockets and files. Generous even on a loaded machine.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 
-/// Lines that `Host.java` prints.
+/// Status lines printed by `Host.java`.
 const STOPPED: &str = "stopped";
 const REFUSED: &str = "refused ";
 
-/// The folder of a member, with `data`, `zoo.cfg` and its log.
+/// A member's folder, containing `data`, `zoo.cfg` and the member's log.
 #[derive(Clone, Debug)]
 pub(super) struct Home {
     pub(super) folder: PathBuf,
@@ -177,7 +177,7 @@ impl Host {
             .args(FAST_START)
             .args(["-Dzookeeper.jmx.log4j.disable=true", "-cp"])
             .arg(class_path);
-        // Skip the first two arguments, the class path option and its value, because they are already set.
+        // Skip the first two arguments (the class path option and its value), because the class path is already set.
         command.args(server.get_args().skip(2));
         let log = fs::File::create(folder.join(format!("java-{}.log", version.number())))?;
         let mut child = command
@@ -236,10 +236,10 @@ impl Host {
     }
 }
 
-/// The ensemble-related settings of a member.
+/// A member's ensemble-related settings.
 #[derive(Clone, Debug)]
 pub(super) struct Servers {
-    /// Lines of `zoo.cfg`.
+    /// The ensemble's `zoo.cfg` lines.
     pub(super) lines: String,
     /// The port on which the member listens for followers when it leads.
     pub(super) quorum: u16,
@@ -289,7 +289,7 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// Starts a member on the directory in `home`, which must be configured.
+    /// Starts a member on the data directory in `home`. `home` must already be configured.
     pub(super) fn start(context: &Context, product: Product, home: &Home) -> Result<Self> {
         let workspace = context.workspace();
         let mut command = match product {

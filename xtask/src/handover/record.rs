@@ -10,12 +10,12 @@ use super::files::{Disk, Image, Inode, Loss};
 use super::trace::{self, Call};
 use super::wire::{self, Packet};
 
-/// A crash: the directory that it leaves, and what the member had acknowledged before it.
+/// A crash: the data directory that it leaves behind, and what the member had acknowledged by then.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
     /// Index of the system call that the crash prevented, counting only calls that change files.
     pub(super) call: usize,
-    /// Description of that system call.
+    /// Description of the system call that the crash prevented.
     pub(super) what: String,
     pub(super) loss: Loss,
     pub(super) image: Image,
@@ -34,7 +34,7 @@ pub(super) struct Before {
 /// The connection between the member and the simulated server in the recorded run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leadership {
-    /// The remote port of the connection.
+    /// The connection's remote port.
     pub(super) port: u16,
     /// What the member has acknowledged by the end of the run.
     pub(super) promise: Promise,
@@ -54,12 +54,12 @@ struct Open {
 struct Player<'a> {
     before: Before,
     leadership: Leadership,
-    /// The working directory of the process, for relative paths.
+    /// The process's working directory, used to resolve relative paths.
     folder: &'a Path,
     open: HashMap<i64, Open>,
-    /// File descriptors of the connection to the simulated leader or follower.
+    /// File descriptors for the connection to the simulated leader or follower.
     leader: BTreeSet<i64>,
-    /// Bytes of a packet that has been only partly sent on this connection.
+    /// Bytes sent so far of an incomplete packet to the simulated leader or follower.
     sent: Vec<u8>,
 }
 
@@ -133,7 +133,7 @@ impl Player<'_> {
         call.path(number, self.folder)
     }
 
-    /// Returns a description of the system call if it changes the folder or syncs a part of it, and `None` otherwise.
+    /// Describes the system call if it modifies or syncs anything in the data folder. Otherwise returns `None`.
     fn touches(&self, call: &Call) -> Result<Option<String>> {
         let disk = &self.before.disk;
         let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -159,7 +159,7 @@ impl Player<'_> {
         Ok(path.map(|path| format!("{} {}", call.name, name(&path))))
     }
 
-    /// Applies the call to the model.
+    /// Applies a system call to the disk model.
     fn play(&mut self, call: &Call) -> Result<()> {
         match call.name.as_str() {
             "open" | "openat" | "creat" => self.open(call)?,
@@ -238,7 +238,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// Returns the file and offset to which a call writes, or `None` if it does not write to a data file.
+    /// Returns the file and offset that a call writes to, or `None` if it does not write to a data file.
     fn place(&self, call: &Call) -> Result<Option<(Inode, usize)>> {
         if !call.name.contains("write") {
             return Ok(None);

@@ -6,11 +6,11 @@ use super::leader::Way;
 /// A run that ends in a crash, together with the runs leading up to it.
 #[derive(Debug)]
 pub(super) struct Scenario {
-    /// Name on the command line.
+    /// Name used on the command line.
     pub(super) name: &'static str,
-    /// Description of the run for reports.
+    /// Description shown in reports.
     pub(super) what: &'static str,
-    /// Additional lines of `zoo.cfg`, for all servers that use the directory.
+    /// Extra `zoo.cfg` lines for every server that uses the data directory.
     pub(super) lines: &'static [&'static str],
     /// Earlier runs of the same server, without crashes.
     pub(super) earlier: &'static [Stretch],

@@ -1,5 +1,5 @@
-//! Reads the output of `strace` for a server: the system calls that change files or send packets to the leader, in
-//! order of completion.
+//! Parses a server's `strace` output into the system calls that change files or send packets to the leader, in order of
+//! completion.
 //!
 //! `strace` pauses a thread at the end of each call until it has logged the call. Dependent calls therefore always
 //! appear in order, even across threads. Strings are printed in hexadecimal, so they contain no quotation marks or
@@ -15,8 +15,8 @@ use anyhow::{Context as _, Result, ensure};
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,truncate,ftruncate,fallocate,fsync,fdatasync,\
     rename,renameat,renameat2,link,linkat,symlink,symlinkat,unlink,unlinkat,rmdir,mkdir,mkdirat,\
     connect,accept,accept4,close,fcntl,sendto,sendmsg,copy_file_range,sendfile";
-/// Maximum number of bytes to record per string. With so little data, a server's longest write is the block of zeros
-/// that preallocates a new log.
+/// Maximum number of bytes to record per string. The tests store so little data that a server's longest write is the
+/// block of zeros that preallocates a new log.
 const STRING_BYTES_MAX: usize = 1 << 20;
 
 /// Runs `command` under `strace`. The server, not `strace`, is the direct child of this program.
@@ -43,7 +43,7 @@ pub(super) fn traced(command: &Command, output: &Path) -> Command {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) name: String,
-    /// The call's arguments in the notation of `strace`, without the contents of strings.
+    /// The call's arguments in `strace` notation, with string contents omitted.
     arguments: String,
     /// The bytes of each string argument, in order.
     strings: Vec<Vec<u8>>,
@@ -81,8 +81,8 @@ impl Call {
         Ok(folder.join(path))
     }
 
-    /// Returns the bytes that the call wrote: its string arguments, concatenated and cut to the length that the call
-    /// returned.
+    /// Returns the bytes that the call wrote: its string arguments, concatenated and truncated to the length that the
+    /// call returned.
     pub(super) fn written(&self) -> Vec<u8> {
         let mut bytes = self.strings.concat();
         bytes.truncate(usize::try_from(self.result).unwrap_or(0));
@@ -96,7 +96,7 @@ impl Call {
     }
 }
 
-/// Returns whether `strace` has recorded the exit of this process.
+/// Returns whether `strace` has recorded the given process's exit.
 pub(super) fn has_ended(output: &str, process: &str) -> bool {
     output.lines().rev().any(|line| {
         // `strace` pads short process ids with spaces.
@@ -135,7 +135,7 @@ pub(super) fn calls(output: &str) -> Result<Vec<Call>> {
     Ok(calls)
 }
 
-/// Parses the system call in a line of `strace` output. Returns `None` if the call failed or the line contains no call.
+/// Parses one line of `strace` output. Returns `None` if the line contains no system call or the call failed.
 fn call(line: &str) -> Result<Option<Call>> {
     let Some((head, result)) = line.rsplit_once(" = ") else {
         return Ok(None);

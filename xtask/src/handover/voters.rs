@@ -1,5 +1,5 @@
-//! The simulated election ports of the other two voters. These voters either already have a leader or vote for the
-//! member.
+//! Simulates the other two voters' election ports. These voters either already have a leader or vote for the member
+//! under test.
 //!
 //! The member under test has the highest server id, so it opens the connections to both voters. Its first message is
 //! its own vote, with the epoch and zxid that decide the election.
@@ -19,12 +19,12 @@ use anyhow::{Context as _, Result};
 use super::wire;
 use crate::ports;
 
-/// Server id of the leader.
+/// The simulated leader's server id.
 const LEADER: i64 = 1;
 /// Server id of the member under test.
 pub(super) const MEMBER: i64 = 3;
 
-/// States in a notification.
+/// Server states, as encoded in election notifications.
 const LOOKING: i32 = 0;
 const FOLLOWING: i32 = 1;
 const LEADING: i32 = 2;
@@ -32,7 +32,7 @@ const LEADING: i32 = 2;
 /// The candidate that the other two voters support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Candidate {
-    /// Server 1, which already leads. Server 2 follows it.
+    /// Server 1, which is already leading, with server 2 as its follower.
     Other,
     /// The member under test, if it votes for itself.
     Member,
@@ -158,7 +158,7 @@ impl Shared {
     }
 }
 
-/// Encodes a notification in the format of ZooKeeper 3.4, which has no configuration.
+/// Encodes a notification in the ZooKeeper 3.4 format, which carries no configuration.
 fn notification(state: i32, vote: [i64; 4]) -> Vec<u8> {
     const FORM: i32 = 1;
     let mut body = Vec::new();

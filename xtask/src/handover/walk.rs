@@ -1,5 +1,5 @@
-//! Runs a series of servers on one directory. Each server starts on the files that the previous crash left, and then
-//! crashes too.
+//! Runs a series of servers on one data directory. Each starts on the files left by the previous crash, and then
+//! crashes in turn.
 //!
 //! This finds faults that need several crashes. For example, one server leaves a file, no server removes it, and a
 //! later server mistakes it for its own.
@@ -18,7 +18,7 @@ use crate::java::JavaVersion;
 use crate::random::Random;
 use crate::server::Product;
 
-/// Number of runs in a walk.
+/// Number of server runs in one random walk.
 const LIVES: usize = 6;
 
 /// With these settings, a few transactions are enough to create snapshots and new logs, and to purge old files.
@@ -58,7 +58,7 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                     product.name(),
                     image.listing()
                 ));
-                // Ignore a crash that changed nothing: the current files are still those that the previous crash left.
+                // Ignore a crash that changed nothing: the files are still those left by the previous crash.
                 if image != found || knowledge.promise != promise {
                     crashed = Some(product);
                 }

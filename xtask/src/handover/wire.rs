@@ -1,10 +1,10 @@
-//! Encoding of the packets between leader and learners, and of the basic types in all records.
+//! Encodes and decodes the packets between leader and learners, and the primitive types used in all records.
 //!
 //! Format: the `jute` record `QuorumPacket`, big endian, without a length prefix.
 
 use std::io::{self, Read};
 
-/// Maximum length of a buffer. A member without active clients never sends packets this large.
+/// Maximum buffer length. A member with no active clients never sends packets this large.
 const DATA_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const PROPOSAL: i32 = 2;
@@ -28,7 +28,7 @@ pub(super) fn long(bytes: &mut Vec<u8>, value: i64) {
     bytes.extend_from_slice(&value.to_be_bytes());
 }
 
-/// Appends a buffer or string, preceded by its length.
+/// Appends a length-prefixed buffer or string.
 pub(super) fn buffer(bytes: &mut Vec<u8>, value: &[u8]) {
     int(bytes, i32::try_from(value.len()).unwrap_or(i32::MAX));
     bytes.extend_from_slice(value);
@@ -46,7 +46,7 @@ pub(super) fn read_long(from: &mut impl Read) -> io::Result<i64> {
     Ok(i64::from_be_bytes(bytes))
 }
 
-/// Reads a buffer. A null buffer becomes empty.
+/// Reads a buffer. A null buffer is returned as empty.
 pub(super) fn read_buffer(from: &mut impl Read) -> io::Result<Vec<u8>> {
     let length = usize::try_from(read_int(from)?).unwrap_or(0);
     if length > DATA_BYTES_MAX {

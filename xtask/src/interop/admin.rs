@@ -26,17 +26,16 @@ use zebu_testkit::process;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
 const JAVA: Product = Product::Java(JavaVersion::Maven39);
-/// Time limit for a response. The first response of a Java server is slow, because the server initializes its JSON
-/// library.
+/// Response timeout. A Java server's first response is slow, because it has to initialize its JSON library.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
-/// Time limit for an ensemble to serve clients.
+/// Time limit for an ensemble to start serving clients.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit for the members of an ensemble to stop.
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
 /// Digest of `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
-/// Lines of `zoo.cfg` for both products.
+/// `zoo.cfg` lines used for both zebu and Java ZooKeeper.
 const LINES: [&str; 4] = [
     "admin.enableServer=true",
     "admin.serverAddress=127.0.0.1",
@@ -44,15 +43,15 @@ const LINES: [&str; 4] = [
     "4lw.commands.whitelist=*",
 ];
 
-/// Commands and their aliases. Every server answers them, and none of them changes data.
+/// Admin commands and their aliases. Every server answers them, and none of them changes data.
 const COMMANDS: &str = "configuration conf config connections cons dirs dump environment env envi get_trace_mask gtmk hash \
     initial_configuration icfg is_read_only isro last_snapshot lsnp leader lead monitor mntr observers obsr ruok \
     server_stats srvr set_trace_mask set_trace_mask?traceMask=7 stmk?traceMask=x stats stat system_properties sysp \
     voting_view watches wchc watches_by_path wchp watch_summary wchs zabstate connection_stat_reset crst \
     observer_connection_stat_reset orst stat_reset srst";
 
-/// Further requests to a standalone server. Each entry holds the method and path, the `Authorization` header, and the
-/// body.
+/// Additional requests for a standalone server. Each entry holds the method and path, the `Authorization` header, and
+/// the body.
 const REQUESTS: &[(&str, &str, &str)] = &[
     ("GET /commands", "", ""),
     ("GET /commands/", "", ""),
@@ -104,7 +103,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// The lines that describe an answer.
+/// A server's response, summarized as a set of lines.
 type Answer = BTreeSet<String>;
 
 fn standalone(context: &Context, known: &mut Known) -> Result<Tally> {
@@ -272,7 +271,7 @@ fn answers_of(context: &Context, role: &str, admin: SocketAddr, clients: SocketA
     context.say(&format!("{role}: {admin}"));
     let mut answers = Vec::new();
     for word in WORDS.split_whitespace() {
-        // The command `stmk` is followed by a trace mask of 8 bytes.
+        // The `stmk` command is followed by an 8-byte trace mask.
         let sent = if word == "stmk" {
             "stmk\0\0\0\0\0\0\0\u{7}"
         } else {
@@ -289,13 +288,13 @@ fn answers_of(context: &Context, role: &str, admin: SocketAddr, clients: SocketA
     Ok(answers)
 }
 
-/// Sends a request, and describes the response.
+/// Sends an HTTP request and summarizes the response.
 fn ask(address: SocketAddr, line: &str, authorization: &str, content: &str) -> Result<Answer> {
     let (head, content) = exchange(address, line, authorization, content.as_bytes())?;
     Ok(describe(&head, &content))
 }
 
-/// Sends a request. Returns the head and the body of the response.
+/// Sends an HTTP request and returns the response's head and body.
 fn exchange(address: SocketAddr, line: &str, authorization: &str, content: &[u8]) -> Result<(String, Vec<u8>)> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
@@ -349,8 +348,8 @@ fn describe(head: &str, content: &[u8]) -> Answer {
     lines
 }
 
-/// Adds a line with the path and the type of each JSON value. Field names that are data, such as session ids, are
-/// replaced by `*`.
+/// Adds one line per JSON value, giving its path and type. Field names that are really data, such as session ids, are
+/// replaced with `*`.
 fn describe_json(path: &str, value: &Value, lines: &mut Answer) {
     let kind = match value {
         Value::Object(fields) => {
@@ -377,7 +376,7 @@ fn describe_json(path: &str, value: &Value, lines: &mut Answer) {
     lines.insert(format!("{path} {kind}"));
 }
 
-/// Returns the keys in the answer to a four-letter word.
+/// Returns the keys in the response to a four-letter word.
 fn keys_of_word(word: &str, answer: &str) -> Answer {
     let key = |line: &str| -> String {
         let end = match word {
@@ -395,7 +394,7 @@ fn keys_of_word(word: &str, answer: &str) -> Answer {
     answer.lines().map(key).filter(|key| !key.is_empty()).collect()
 }
 
-/// Compares the answers of both products to the same requests.
+/// Compares zebu's and Java ZooKeeper's responses to the same requests.
 fn compare(context: &Context, java: &[(String, Answer)], zebu: &[(String, Answer)], known: &mut Known) -> Tally {
     let mut tally = Tally::default();
     for ((name, java), (_, zebu)) in java.iter().zip(zebu) {

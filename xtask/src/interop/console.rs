@@ -1,7 +1,7 @@
-//! Tests the console in a headless Chromium, with an ensemble whose leader is killed.
+//! Tests the web console in headless Chromium, against an ensemble whose leader gets killed.
 //!
-//! `interop/console/check.py` operates the page like a user. It also runs the accessibility checker `axe-core`, which
-//! finds problems for people who use a keyboard or a screen reader.
+//! `interop/console/check.py` drives the console as a user would. It also runs the accessibility checker `axe-core`,
+//! which finds problems that affect keyboard and screen reader users.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,11 +17,11 @@ use zebu_testkit::ports;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
-/// The accessibility checker, an npm package. The version is fixed, because newer releases may report more problems.
+/// The accessibility checker's npm package. The version is pinned because newer releases may report more problems.
 const CHECKER: &str = "axe-core@4.14.1";
 /// Number of children of the node `/many`.
 const CHILDREN: usize = 10_000;
-/// HTML code that is used as both the name and the data of a node. The page must show it as plain text.
+/// HTML markup used as both a node's name and its data. The console must display it as plain text.
 const MARKUP: &str = "<img src=x onerror=document.title='owned'><b>bold";
 const SERVERS: u16 = 3;
 const READY_WITHIN: Duration = Duration::from_secs(30);

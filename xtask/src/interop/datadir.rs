@@ -1,5 +1,5 @@
-//! Data directories that move from server to server: Java 3.8.0, zebu, and the newest Java 3.8 and 3.9 take turns on
-//! the same directory. Each server must find exactly the data that the previous one left.
+//! Passes data directories from server to server: Java 3.8.0, zebu, and the newest Java 3.8 and 3.9 take turns on the
+//! same directory. Each server must find exactly the data that the previous one left.
 //!
 //! A chain is a series of servers that use one directory in turn, with the same storage settings. On each hop, a server
 //! opens the directory, and a client reads the whole tree ([`dump::live`]). Then [`load`] puts load on the server,
@@ -43,20 +43,20 @@ const J39: Product = Product::Java(JavaVersion::Maven39);
 /// How a server stops before the next one uses its directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// SIGTERM, without load.
+    /// SIGTERM, while the server is idle.
     Stop,
-    /// SIGKILL, while many clients write.
+    /// SIGKILL, while many clients are writing.
     Kill,
     /// SIGKILL, followed by the loss of half of the last transaction, as after a power failure.
     Tear,
 }
 use End::{Kill, Stop, Tear};
 
-/// A data directory that moves from server to server.
+/// A series of servers that take turns on one data directory.
 #[derive(Clone, Copy, Debug)]
 struct Chain {
     name: &'static str,
-    /// Lines of `zoo.cfg` for every server.
+    /// `zoo.cfg` lines shared by every server.
     lines: &'static [&'static str],
     /// System properties for every server, and for the program that loads the directories.
     properties: &'static [(&'static str, &'static str)],
@@ -137,7 +137,7 @@ const CHAINS: &[Chain] = &[
     },
 ];
 
-/// Prefix in the names of files that zebu has not finished writing.
+/// Name prefix for files that zebu has not finished writing.
 const UNFINISHED: &str = "zebu-tmp.";
 
 /// Number of data directories tested in parallel. JVMs spend half of their startup waiting for the disk, so a second
@@ -217,11 +217,11 @@ struct Hop {
     name: String,
     product: Product,
     end: End,
-    /// The tree that a client read directly after the server's start, before any write.
+    /// The tree that a client read right after server startup, before any writes.
     first: Dump,
     /// The tree that a client read just before the server was stopped; `None` if it was killed.
     last: Option<Dump>,
-    /// A copy of the directory that the server left.
+    /// A copy of the data directory as the server left it.
     left: PathBuf,
     /// Sessions that the directory must contain, with their timeouts.
     alive: BTreeMap<i64, i32>,
@@ -273,7 +273,7 @@ impl Journey {
         Ok(journey)
     }
 
-    /// Makes all comparisons.
+    /// Runs all comparisons.
     fn checks(&self, context: &Context, loader: &Loader) -> Result<Vec<Check>> {
         let directories: Vec<PathBuf> = self.hops.iter().map(|hop| hop.left.clone()).collect();
         let dump = |version| loader.dump(context, version, &self.properties, &directories);
@@ -387,7 +387,7 @@ fn hop(
 
 /// Waits until about half of the writes are acknowledged, and then kills the server.
 fn kill_in_the_middle(server: &mut Server, acknowledged: &AtomicU64) -> Result<()> {
-    /// About half of the writes in the load.
+    /// About half the number of writes that the concurrent clients send.
     const ENOUGH: u64 = 450;
     let deadline = Instant::now() + Duration::from_secs(30);
     while acknowledged.load(Ordering::Acquire) < ENOUGH {
@@ -412,8 +412,8 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that a killed server may have left incomplete: the newest log, and snapshots of Java servers.
-        // Incomplete snapshots of zebu have a different name.
+        // Ignore files that a killed server may have left incomplete: the newest log, and snapshots written by Java
+        // servers. Zebu's incomplete snapshots have a different name.
         let torn = hop.end != Stop && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         said.as_str() != "read" && !torn
     });

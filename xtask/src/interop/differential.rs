@@ -1,4 +1,4 @@
-//! Sends the same requests to zebu and to Java servers. The replies must not differ without a documented reason.
+//! Sends the same requests to zebu and to Java servers. Any difference in the replies must have a documented reason.
 //!
 //! Each driver in `interop/drivers` is a client program with fixed scenarios. It prints one canonical line per
 //! operation or event, so the output for a given product is deterministic. This step runs all drivers against fresh
@@ -26,14 +26,14 @@ use zebu_testkit::server::Product;
 use differences::{Difference, Differences};
 use drivers::Driver;
 
-/// The server to compare with the references.
+/// The server to compare against the reference servers.
 const SUBJECT: Product = Product::Zebu;
 /// The servers whose replies are considered correct, unless the list of differences says otherwise.
 const REFERENCES: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Debian38];
 /// Maximum number of lines to print per scenario. The files in the log folder contain all differences.
 const LINES_SHOWN_MAX: usize = 12;
 
-/// The output lines of each scenario, by driver and scenario name.
+/// Each scenario's output lines, keyed by driver and scenario name.
 type Answers = BTreeMap<(String, String), Vec<String>>;
 
 /// Builds the drivers, runs them against all products, and compares the output, as a step of `cargo xtask test`.

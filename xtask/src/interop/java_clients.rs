@@ -1,4 +1,4 @@
-//! Runs the tests of the Java client and of Curator on zebu and on the Java server.
+//! Runs the Java client and Curator test suites against zebu and against the Java server.
 //!
 //! Both test suites normally run servers in-process. Substitute classes (`interop/java-clients/java`) at the front of
 //! the class path start each server as a separate process instead. `interop/java-clients/passes-on-java-3.9.5.txt`
@@ -28,7 +28,7 @@ const MEASURE: Product = Product::Java(JavaVersion::Maven39);
 /// waiting. Runs against Java servers use fewer processes, because JVMs are slow to start.
 const WORKERS_ZEBU: usize = 14;
 const WORKERS_JAVA: usize = 5;
-/// Time limit for the suite. Tests that have not run by then count as not passed.
+/// Time limit for the suite. Tests that have not run by then do not count as passed.
 const SUITE_WITHIN: Duration = Duration::from_secs(900);
 
 /// The test classes. Jobs are started from the end of the list, where the slowest classes are.
@@ -96,7 +96,7 @@ const CLASSES: [&str; 61] = [
     "org.apache.zookeeper.test.ReconfigTest",
 ];
 
-/// Slow tests. Each of them runs in parallel with the other tests of its class.
+/// Slow tests. Each runs in parallel with the other tests in its class.
 const LONG: [&str; 22] = [
     "TestFrameworkEdges.testReconnectAfterLoss",
     "TestFrameworkEdges.testProtectionWithKilledSession",
@@ -122,7 +122,7 @@ const LONG: [&str; 22] = [
     "StandaloneDisabledTest.startSingleServerTest",
 ];
 
-/// Returns the folder with the tests and their dependencies.
+/// Returns the folder containing the tests and their dependencies.
 pub fn libraries(workspace: &Workspace) -> PathBuf {
     workspace.interop_target("java-clients").join("libraries")
 }
@@ -186,7 +186,7 @@ fn sources(folder: &Path, javac: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// One JVM run with tests of one class.
+/// A single JVM invocation that runs tests from one class.
 #[derive(Debug, PartialEq, Eq)]
 struct Job {
     class: &'static str,
@@ -222,7 +222,7 @@ fn all_jobs() -> Vec<Job> {
     jobs
 }
 
-/// Returns the jobs for these tests only.
+/// Returns jobs that run only the given tests.
 fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
     let choice = |class| {
         let chosen = tests.iter().filter(|test| is_of(test, class));
@@ -238,7 +238,7 @@ fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
         .collect()
 }
 
-/// Runs these jobs on one product.
+/// Runs the given jobs against one product.
 fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Results> {
     let workspace = context.workspace();
     let aside = suite::set_aside(&set_aside_file(workspace))?;

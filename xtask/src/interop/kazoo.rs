@@ -1,4 +1,4 @@
-//! Runs the test suite of the Python client kazoo on zebu and on the Java server.
+//! Runs the test suite of kazoo, the Python client, against zebu and against the Java server.
 //!
 //! The suite is part of the kazoo package. Its harness starts servers as `java ... QuorumPeerMain zoo.cfg`. A
 //! substitute for `java`, which comes first on `PATH`, starts the product under test instead. The harness creates the
@@ -39,7 +39,7 @@ const TEST_SECONDS_MAX: u32 = 120;
 /// Time limit for the suite, which takes 90 seconds with Java on two idle cores. If a server hangs, each test waits for
 /// a minute or more. Tests that have not run in time count as not passed.
 const SUITE_WITHIN: Duration = Duration::from_secs(600);
-/// The realm and the principals of the server and the client in kazoo's Kerberos tests.
+/// The realm, server principal and client principal used in kazoo's Kerberos tests.
 const REALM: &str = "KAZOOTEST.ORG";
 const SERVICE: &str = "zookeeper/127.0.0.1";
 const CLIENT: &str = "client";
@@ -54,12 +54,12 @@ const LONGEST_FIRST: [&str; 7] = [
     "test_lease.py",
 ];
 
-/// Number of servers for the suite.
+/// How many servers the suite runs against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setup {
     /// One server.
     Alone,
-    /// An ensemble of three servers.
+    /// A three-server ensemble.
     Ensemble,
 }
 
@@ -106,7 +106,7 @@ pub fn is_installed(workspace: &Workspace) -> bool {
     fs::read(installed_mark(workspace)).is_ok_and(|installed| installed == wanted)
 }
 
-/// Creates a Python environment with kazoo and the dependencies of its tests, in the versions from
+/// Creates a Python environment with kazoo and its test dependencies, at the versions pinned in
 /// `interop/kazoo/requirements.txt`.
 ///
 /// # Errors
@@ -130,7 +130,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     run_with(context, Setup::Alone)
 }
 
-/// Like [`run`], but with an ensemble of three servers.
+/// Like [`run`], but against a three-server ensemble.
 ///
 /// # Errors
 /// When the suite cannot be run.
@@ -169,7 +169,7 @@ pub fn record(context: &Context, setup: Setup, rounds: u32) -> Result<Tally> {
     })
 }
 
-/// Selection of tests to run.
+/// Which tests to run.
 enum Files {
     /// All test files, several in parallel.
     All,
@@ -177,7 +177,7 @@ enum Files {
     Tests(BTreeSet<String>),
 }
 
-/// One run of pytest.
+/// A single pytest invocation.
 struct Job {
     file: String,
     /// Command-line arguments that select the tests.
@@ -219,7 +219,7 @@ fn all_jobs(tests: &Path) -> Result<Vec<Job>> {
         .collect())
 }
 
-/// Returns one job for each test file that contains any of these tests.
+/// Returns one job for each test file that contains any of the given tests.
 fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
     let mut jobs: Vec<Job> = Vec::new();
     for test in tests {
@@ -235,12 +235,12 @@ fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
     jobs
 }
 
-/// Settings that all pytest runs for one product share.
+/// Settings shared by all pytest runs against one product.
 struct Stage {
     /// KDC for the Kerberos tests. This field precedes `dir`, so that the KDC stops before its folder is removed.
     _kdc: Kdc,
-    /// Temporary folder for all files that the runs create. Its path must be short, because it appears in the servers'
-    /// output.
+    /// Temporary folder for all files that the pytest runs create. Its path must be short, because it appears in the
+    /// servers' output.
     dir: tempfile::TempDir,
     /// kazoo's test folder.
     tests: PathBuf,
@@ -248,7 +248,7 @@ struct Stage {
     set_aside: Vec<String>,
     setup: Setup,
     logs: PathBuf,
-    /// Time at which tests that are still running are stopped.
+    /// Deadline after which any tests still running are stopped.
     deadline: Instant,
     environment: Vec<(&'static str, OsString)>,
 }
@@ -272,7 +272,7 @@ impl Stage {
             ("ZOOKEEPER_CLUSTER_SIZE", setup.size().to_string().into()),
             ("STAND_IN_PIDS", dir.path().join("pids").into()),
             ("KRB5_CONFIG", kdc.file("krb5.conf").into()),
-            // The folder with the keytabs.
+            // The folder containing the keytabs.
             ("KRB5_TEST_ENV", kdc.folder().into()),
             // Use a private ticket cache. The tests run `kinit`, which would otherwise overwrite the user's own
             // tickets.
@@ -352,7 +352,7 @@ impl Stage {
             return read_results(&results);
         };
         match status.code() {
-            // Exit codes of pytest. 0: all tests passed; 1: some tests failed; 5: all tests of the file are skipped.
+            // pytest exit codes: 0 = all tests passed, 1 = some failed, 5 = all tests in the file were skipped.
             Some(0 | 1 | 5) => read_results(&results),
             _ => bail!("pytest could not run {}: see {}", job.file, log.display()),
         }
@@ -394,7 +394,7 @@ fn start_kdc(folder: &Path) -> Result<Kdc> {
     Ok(kdc)
 }
 
-/// Returns the path of the list of tests to skip. Each entry is a test name prefix.
+/// Returns the path to the skip list. Each entry in the list is a test name prefix.
 fn set_aside_file(source: &Path, setup: Setup) -> PathBuf {
     source.join(format!("set-aside{}.txt", setup.suffix()))
 }
@@ -405,7 +405,7 @@ fn expected_file(workspace: &Workspace, setup: Setup) -> PathBuf {
         .join(format!("passes-on-{}{}.txt", MEASURE.name(), setup.suffix()))
 }
 
-/// Returns the caller's `PATH` with the folder of the `java` substitute prepended.
+/// Returns the caller's `PATH`, with the folder that holds the `java` substitute prepended.
 fn path_with(source: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let folders = std::iter::once(source.to_path_buf()).chain(std::env::split_paths(&path));
@@ -421,7 +421,7 @@ fn java_program() -> Result<PathBuf> {
         .context("no java on the search path")
 }
 
-/// Returns the test folder of the installed package.
+/// Returns the installed kazoo package's test folder.
 fn tests_folder(python: &Path) -> Result<PathBuf> {
     let script = "import importlib.util, os; print(os.path.dirname(importlib.util.find_spec('kazoo').origin))";
     let output = Command::new(python)

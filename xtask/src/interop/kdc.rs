@@ -1,7 +1,7 @@
 //! A Kerberos KDC for the test suites.
 //!
-//! The MIT KDC runs on a free port of the loopback address, with its configuration and database in a temporary folder.
-//! The system's own KDC and `/etc/krb5.conf` are not touched.
+//! The MIT KDC listens on a free loopback port and keeps its configuration and database in a temporary folder. The
+//! system's own KDC and `/etc/krb5.conf` are left untouched.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,14 +16,14 @@ use zebu_testkit::process::Process;
 /// Time limit for the KDC to start. It starts quickly, because its database contains only a few kilobytes.
 const READY_WITHIN: Duration = Duration::from_secs(20);
 
-/// A KDC with its files. Dropping this value stops the process.
+/// A running KDC and its files. Dropping this value stops the process.
 pub(crate) struct Kdc {
     folder: PathBuf,
     _process: Process,
 }
 
 impl Kdc {
-    /// Starts a KDC for `realm` that knows these principals. `folder` must exist; all files are created there.
+    /// Starts a KDC for `realm` with the given principals. `folder` must exist; all files are created there.
     pub(crate) fn start(folder: &Path, realm: &str, principals: &[&str]) -> Result<Self> {
         let address = ports::loopback(ports::free_port()?);
         let path = folder.display();
@@ -69,12 +69,12 @@ impl Kdc {
         )
     }
 
-    /// Gets a ticket for the principal with its key from the keytab, and writes the ticket into `cache`.
+    /// Obtains a ticket for the principal using its key from the keytab, and stores the ticket in `cache`.
     pub(crate) fn log_in(&self, principal: &str, keytab: &str, cache: &str) -> Result<()> {
         administer(&self.folder, "kinit", &["-k", "-t", keytab, "-c", cache, principal])
     }
 
-    /// Returns the folder with the files.
+    /// Returns the folder containing the KDC's files.
     pub(crate) fn folder(&self) -> &Path {
         &self.folder
     }
@@ -86,7 +86,7 @@ impl Kdc {
     }
 }
 
-/// Returns the environment variables that contain the paths of the Kerberos configuration files.
+/// Returns the environment variables that point to the Kerberos configuration files.
 fn environment(folder: &Path) -> [(&'static str, PathBuf); 2] {
     [
         ("KRB5_CONFIG", folder.join("krb5.conf")),

@@ -12,12 +12,12 @@ use crate::context::{Context, Tally};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
-/// The servers to which clients authenticate.
+/// The servers that the clients authenticate to.
 const PRODUCTS: [Product; 2] = [Product::Zebu, Product::Java(JavaVersion::Maven39)];
 
 const REALM: &str = "EXAMPLE.COM";
 const SERVICE: &str = "zookeeper/localhost";
-/// Principal of a service that is registered with the KDC but has no server.
+/// Principal for a service that is registered with the KDC but has no server.
 const OTHER_SERVICE: &str = "other/localhost";
 const CLIENT: &str = "bob";
 
@@ -151,8 +151,8 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Runs zebu's client with a section of the JAAS file. Returns whether the server accepted the client, and the
-    /// client's output.
+    /// Runs zebu's client with the given JAAS file section. Returns whether the server accepted the client, along with
+    /// the client's output.
     fn who_am_i(&self, address: SocketAddr, service: &str, section: &str) -> Result<(bool, String)> {
         let mut command = Command::new(self.context.workspace().target().join("debug/examples/who_am_i"));
         command.arg(address.to_string()).args([

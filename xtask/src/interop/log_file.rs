@@ -17,7 +17,7 @@ const ZXID_AT: usize = 12;
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
     pub(crate) file: PathBuf,
-    /// Zxid of the transaction.
+    /// The transaction's zxid.
     pub(crate) zxid: i64,
     /// Offset of the record.
     pub(crate) offset: u64,
@@ -129,7 +129,7 @@ impl Place {
 mod tests {
     use super::*;
 
-    /// Returns the contents of a log with these transactions, followed by zeros.
+    /// Builds the contents of a log file holding the given transactions, followed by zeros.
     fn log(zxids: &[i64]) -> Vec<u8> {
         let mut bytes = vec![0; HEADER_BYTES];
         for zxid in zxids {

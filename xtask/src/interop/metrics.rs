@@ -1,7 +1,7 @@
 //! Tests the metrics with the programs that read them: Prometheus, its tool `promtool`, and Telegraf.
 //!
-//! A Prometheus server scrapes a three-server ensemble, using the alert rules from ZooKeeper's monitor guide. The names
-//! on the metrics page and in `mntr` are compared with those of Java ZooKeeper 3.9.5, listed in
+//! A Prometheus server scrapes a three-server ensemble, using the alert rules from ZooKeeper's monitor guide. The
+//! metric names on the metrics page and in `mntr` are compared with Java ZooKeeper 3.9.5's, which are listed in
 //! `interop/metrics/java-3.9.5.txt`. `interop/metrics/differences.toml` gives a reason for each difference.
 
 mod names;
@@ -25,13 +25,13 @@ use zebu_testkit::ports;
 use zebu_testkit::process::four_letter_word;
 use zebu_testkit::server::Product;
 
-/// Time limit for the ensemble to serve clients.
+/// Time limit for the ensemble to start serving clients.
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// Time limit for a response from the metrics port.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Number of connections to open. The alert fires above 50.
+/// Number of connections to open. The alert for too many connections fires above 50.
 const CONNECTIONS: usize = 55;
-/// Exit code of `promtool` if it can parse a page but complains about the names of metrics.
+/// Exit code that `promtool` returns when it can parse the metrics page but objects to metric names.
 const COMPLAINTS: i32 = 3;
 
 /// Runs all checks, as a step of `cargo xtask test`.
@@ -96,7 +96,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(checks.tally)
 }
 
-/// Returns the configuration of the ensemble. Each member has a port for metrics.
+/// Returns the ensemble configuration, with a metrics port for each member.
 fn setup(first_port: u16) -> Setup {
     let provider = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
     Setup {
@@ -124,7 +124,7 @@ fn use_server(address: SocketAddr, path: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sets a quota on `/app`, as the command `setquota` does.
+/// Sets a quota on `/app`, as the `setquota` command does.
 fn set_quota(address: SocketAddr) -> Result<()> {
     let mut session = Session::open(address, 10_000)?;
     for (node, data) in [
@@ -174,8 +174,8 @@ fn get(address: SocketAddr, target: &str) -> Result<String> {
     Ok(content.to_owned())
 }
 
-/// Checks that `promtool` can parse the page. Warnings are allowed only for metric names that zebu adopted from other
-/// software.
+/// Checks that `promtool` can parse the metrics page. Warnings are allowed only for metric names that zebu adopted from
+/// other software.
 fn lint(folder: &Path, page: &str, names: &Names) -> Result<()> {
     let file = folder.join("page.txt");
     fs::write(&file, page)?;

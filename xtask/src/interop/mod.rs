@@ -1,8 +1,8 @@
 //! Suites with real clients and real Java servers, one file per suite.
 //!
 //! A suite is a function `run(&Context) -> Result<Tally>`. It starts its own servers on free ports in temporary
-//! folders, leaves no process running, and counts individual checks. Its fixed files (drivers, expected results) are in
-//! the folder `interop/<suite>` of the workspace.
+//! folders, leaves no process running, and counts individual checks. Its fixtures (drivers, expected results) are in
+//! the workspace's `interop/<suite>` folder.
 
 pub mod admin;
 pub mod console;

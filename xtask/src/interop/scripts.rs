@@ -1,4 +1,4 @@
-//! Runs the scripts in `bin` as container images and operators would, and compares their behavior with that of Java's
+//! Runs the scripts in `bin` as container images and operators would, and compares their behavior with Java ZooKeeper's
 //! scripts. The test sequences are in `interop/scripts`.
 
 mod beside_java;
@@ -22,7 +22,7 @@ const DONE_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// Number of consecutive ports that each sequence may use.
 const PORTS: u16 = 20;
-/// Environment variables that change the behavior of the scripts. This step removes them from the environment.
+/// Environment variables that affect the scripts' behavior. This step unsets them.
 const VARIABLES: [&str; 21] = [
     "CLIENT_JVMFLAGS",
     "JAVA_OPTS",
@@ -80,7 +80,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Creates an installation: a directory `bin` with the scripts and the release build of zebu.
+/// Creates an installation: a `bin` directory containing the scripts and zebu's release build.
 fn install(workspace: &Workspace, here: &Path) -> Result<()> {
     let (from, bin) = (workspace.root().join("bin"), here.join("bin"));
     fs::create_dir(&bin)?;

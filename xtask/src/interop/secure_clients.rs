@@ -40,7 +40,7 @@ pub fn is_installed(workspace: &Workspace) -> bool {
     programs::c_library(workspace).exists()
 }
 
-/// Installs the source of the C client.
+/// Installs the C client's source code.
 ///
 /// # Errors
 /// When Debian's source package cannot be downloaded.
@@ -52,7 +52,7 @@ pub fn install(context: &Context) -> Result<()> {
 struct Round {
     what: &'static str,
     method: Method,
-    /// Credentials of the clients: the folder with their certificates, or their password.
+    /// The clients' credentials: either their certificate folder or their password.
     secret: String,
     /// Whether the server must accept the clients.
     is_accepted: bool,
@@ -123,12 +123,12 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Returns the user name with which a program authenticates.
+/// Returns the user name that a program authenticates as.
 fn user(program: &str) -> String {
     format!("{program}_user")
 }
 
-/// Writes the JAAS file of the servers.
+/// Writes the servers' JAAS file.
 fn write_logins(path: &Path, users: impl Iterator<Item = String>) -> Result<()> {
     let users: String = users.map(|user| format!(" user_{user}=\"{PASSWORD}\"")).collect();
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
@@ -225,7 +225,7 @@ impl Round {
     }
 }
 
-/// Returns the last lines of a client's log, without the stack traces of exceptions.
+/// Returns the last few lines of a client's log, omitting exception stack traces.
 fn last_lines(log: &str) -> String {
     let lines: Vec<&str> = log.lines().filter(|line| !line.starts_with("\tat ")).collect();
     lines[lines.len().saturating_sub(8)..].join("\n")

@@ -1,5 +1,5 @@
-//! Checks that every server used by the suites starts, reports that it serves clients, stops when asked, and restarts
-//! with its data.
+//! Checks that every server used by the suites starts, reports that it is serving clients, stops on request, and
+//! restarts with its data intact.
 
 use anyhow::{Result, ensure};
 

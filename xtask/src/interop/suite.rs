@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use crate::context::{Context, Tally};
 use zebu_testkit::server::Product;
 
-/// Maximum number of failed tests to retry. More failures than this cannot be blamed on timing.
+/// Maximum number of failed tests to retry. Any more failures than this cannot be blamed on timing.
 const SECOND_ATTEMPTS_MAX: usize = 20;
 
 /// Result of one test.
@@ -20,7 +20,7 @@ const SECOND_ATTEMPTS_MAX: usize = 20;
 pub(super) struct Outcome {
     /// `passed`, `failed` or `skipped`.
     kind: String,
-    /// The last line of the failure message, or the reason why the test was skipped.
+    /// The last line of the failure message, or the reason the test was skipped.
     reason: String,
 }
 
@@ -37,7 +37,7 @@ pub(super) type Results = BTreeMap<String, Outcome>;
 /// by tabs.
 ///
 /// # Errors
-/// When a line has a different format.
+/// When a line is malformed.
 pub(super) fn read_results(file: &Path) -> Result<Results> {
     if !file.exists() {
         // The file is missing if no test has finished.
@@ -95,7 +95,7 @@ pub(super) fn run_jobs<J: Send>(
 /// Reads the names of the tests that must pass, as written by [`record`].
 ///
 /// # Errors
-/// When the file is missing or contains no name.
+/// When the file is missing or lists no tests.
 pub(super) fn expected(file: &Path) -> Result<BTreeSet<String>> {
     let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
     let expected: BTreeSet<String> = entries(&text).map(str::to_owned).collect();
@@ -161,8 +161,8 @@ pub(super) fn record(
     })
 }
 
-/// Compares zebu's results with the tests that pass on `measure`, the baseline product. Prints the counts for both and
-/// every difference.
+/// Compares zebu's results with the tests that pass on `measure`, the baseline product. Prints both products' counts
+/// and lists every difference.
 ///
 /// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, `again` retries
 /// them. Tests that pass only on retry are reported as flaky.

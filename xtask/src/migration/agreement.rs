@@ -27,7 +27,7 @@ const SESSION_MS: i32 = 10_000;
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of faults of one kind to report.
 const SHOWN: usize = 5;
-/// Node whose data comes from each server's own configuration, so it is not compared.
+/// Node excluded from the comparison, because its data comes from each server's own configuration.
 const OWN: &str = "/zookeeper/config";
 
 /// Stops the clients. Then checks that the members' live and on-disk data agree with each other and with the clients'
@@ -66,8 +66,8 @@ pub(super) fn conclude(
     Ok(faults)
 }
 
-/// Each Java member's count of digest mismatches since startup. A mismatch means that the member's tree differed from
-/// the leader's.
+/// Each Java member's digest mismatch count since startup. A mismatch means that the member's tree differed from the
+/// leader's.
 ///
 /// The count may grow only when a Java member joins a Java leader. That leader sends a snapshot of a changing tree, and
 /// then replays changes already in the snapshot. The learner counts mismatches until it has caught up.
@@ -87,9 +87,8 @@ impl Digests {
         }
     }
 
-    /// Reads the members' mismatch counts and compares them with the previous ones. Call this after members were
-    /// restarted, once all of them serve clients again. Returns a fault for each count that increased but should not
-    /// have.
+    /// Reads the members' mismatch counts and compares them with the previous ones. Call this after restarting members,
+    /// once all of them are serving clients again. Returns a fault for each count that increased unexpectedly.
     pub(super) fn settled(&mut self, ensemble: &Ensemble, leader: usize) -> Vec<String> {
         let is_java = |member: &Member| member.program() != Product::Zebu;
         let by_java = is_java(&ensemble.members()[leader]) || self.masters && ensemble.members().iter().any(is_java);
@@ -101,8 +100,8 @@ impl Digests {
         })
     }
 
-    /// Checks that the mismatch counts have not changed since [`Digests::settled`]. Call this only if no member was
-    /// restarted in the meantime. Returns the faults found.
+    /// Checks that the mismatch counts have not changed since [`Digests::settled`]. Call this only if no member has
+    /// been restarted since then. Returns the faults found.
     pub(super) fn unchanged(&mut self, ensemble: &Ensemble) -> Vec<String> {
         let last = std::mem::take(&mut self.counts);
         self.look(ensemble, |member, count| last.get(&member.sid()) != Some(&count))
@@ -136,7 +135,7 @@ impl Digests {
     }
 }
 
-/// Reads a number from the reply to `mntr`.
+/// Reads a counter from an `mntr` reply.
 pub(super) fn counter(answer: &str, name: &str) -> Option<i64> {
     let line = answer.lines().find_map(|line| line.strip_prefix(name))?;
     let number = line.split_whitespace().next()?;

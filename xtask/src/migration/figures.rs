@@ -1,4 +1,4 @@
-//! Table of the effect of each step on clients.
+//! Builds a table showing how each migration step affected clients.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,13 +14,13 @@ pub(super) struct Step {
     pub(super) led: bool,
     /// Time from the stop signal until the server is back and clients have made progress.
     pub(super) span: Span,
-    /// Time from the stop signal until the server's process exited.
+    /// Time from the stop signal until the server process exited.
     pub(super) stopping: Duration,
-    /// Time from the restart until all members served clients and were synchronized.
+    /// Time from the restart until all members were synchronized and serving clients.
     pub(super) coming_back: Duration,
 }
 
-/// A period of time, in nanoseconds on the same clock as the clients' records.
+/// A time span, in nanoseconds on the same clock as the clients' records.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     /// Start of the period.
@@ -29,10 +29,10 @@ pub(super) struct Span {
     pub(super) end_ns: u64,
 }
 
-/// The effect of a step on clients.
+/// How a migration step affected clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Effect {
-    /// Longest period without an acknowledged write from any client.
+    /// Longest period in which no client had a write acknowledged.
     pub(super) gap: Duration,
     /// Longest period that any one client went without a reply.
     pub(super) gap_of_one: Duration,

@@ -1,8 +1,8 @@
-//! Migrates an ensemble of Java servers to zebu and back under load, one server at a time on the same data directories.
+//! Migrates a Java ensemble to zebu and back under load, one server at a time, keeping the same data directories.
 //! Clients may lose connections but must not notice anything else.
 //!
-//! Follows the guide (`docs/migration.md`): each server must serve clients and be synchronized before the next one is
-//! stopped, and the leader is replaced last.
+//! Follows the migration guide (`docs/migration.md`): each server must be synchronized and serving clients before the
+//! next one is stopped, and the leader is replaced last.
 
 use std::path::Path;
 use std::thread;
@@ -27,7 +27,7 @@ use zebu_testkit::server::Product;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
-/// Eight clients. Six keep their sessions, and only these six are measured; two open and close sessions repeatedly.
+/// Eight clients. Six keep their sessions and are the only ones measured; two keep opening and closing sessions.
 const CLIENTS: [Habits; STEADY + 2] = [KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, ENDS, ENDS];
 const STEADY: usize = 6;
 const KEEPS: Habits = Habits {
@@ -56,7 +56,7 @@ pub(super) fn run(
     seed: u64,
     dir: &Path,
 ) -> Result<Vec<String>> {
-    // The timing settings of ZooKeeper's sample configuration, so that the figures apply to common installations.
+    // Use the timing from ZooKeeper's sample configuration, so that the results apply to typical installations.
     let setup = Setup {
         lines: ["snapCount=2000", "preAllocSize=64", "maxClientCnxns=0"]
             .map(str::to_owned)
@@ -114,7 +114,7 @@ struct Way<'a> {
 
 impl Way<'_> {
     fn go(&mut self, java: Product) -> Result<()> {
-        // First restart Java servers without migrating them, to get figures for comparison.
+        // First restart Java servers without migrating them, to get a baseline.
         let leader = self.all_is_well()?;
         self.step((leader + 1) % 3, java)?;
         self.step(leader, java)?;
@@ -144,7 +144,7 @@ impl Way<'_> {
             .find(|index| members[*index].program() != program))
     }
 
-    /// Waits until the next step may begin: all members serve clients, one of them leads, and its followers are
+    /// Waits until the next step may begin: all members are serving clients, one is the leader, and its followers are
     /// synchronized. Returns the leader's index.
     fn all_is_well(&mut self) -> Result<usize> {
         let deadline = Instant::now() + SERVES_WITHIN;
@@ -208,16 +208,16 @@ impl Way<'_> {
     }
 }
 
-/// Prints a table with the effect of each step on clients. Returns a fault for each step that interrupted writes for
-/// too long.
+/// Prints a table showing how each step affected clients. Returns a fault for each step that interrupted writes for too
+/// long.
 fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
     let rows: Vec<_> = steps
         .iter()
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // No step may interrupt writes for more than 500 ms longer than the first leader stop did. At that point, the
-    // ensemble still ran only Java servers.
+    // The baseline is the write outage from the first leader shutdown, when the ensemble was still all Java. No step
+    // may exceed it by more than 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

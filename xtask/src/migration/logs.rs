@@ -1,4 +1,4 @@
-//! Checks the logs of servers for errors. Only the errors listed here are allowed, each for a stated reason.
+//! Checks server logs for errors. Only the errors listed in this module are allowed, each for a stated reason.
 
 use std::fs;
 
@@ -8,9 +8,9 @@ use zebu_testkit::server::Product;
 /// An error that Java servers log when a peer is killed or changes role, even in Java-only ensembles.
 #[derive(Debug)]
 struct Tolerated {
-    /// Part of the log line that reports the error.
+    /// Substring of the log line that reports the error.
     line: &'static str,
-    /// String that the next log line must contain. That line names the exception.
+    /// Substring that must appear in the following log line, which names the exception.
     next: &'static str,
     /// Why the error does not indicate a fault in zebu.
     _reason: &'static str,
@@ -124,12 +124,12 @@ const TOLERATED: &[Tolerated] = &[
     },
 ];
 
-/// First log line of a Java server process.
+/// First line that a Java server logs at startup.
 const BEGIN: &str = "QuorumPeerConfig - Reading configuration from";
 /// Line that a Java server logs when it has loaded its data but has not yet contacted another server.
 const LOADED: &str = "QuorumPeer - LOOKING";
 
-/// Returns whether a Java server found digest mismatches in its own data at its last start.
+/// Returns whether a Java server found digest mismatches in its own data during its most recent startup.
 pub(super) fn mismatched_while_loading(member: &Member) -> bool {
     let bytes = fs::read(member.log()).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
@@ -162,7 +162,7 @@ fn is_error(line: &str, next: &str, is_java: bool) -> bool {
 /// Line that a Java learner logs when it has connected to its leader. The leader's address follows.
 const FOLLOWS: &str = "Successfully connected to leader, using address: ";
 /// Part of the line that a Java learner logs when it fails because a commit arrived too early (ZOOKEEPER-4394). Its
-/// transaction log may then contain transactions twice, in any order.
+/// transaction log may then contain duplicate transactions, in any order.
 const FAILED_OVER_COMMIT: &str = "\"pif\" is null";
 
 /// Returns a fault for each Java member that failed to join a zebu leader because a commit arrived too early. A zebu
@@ -194,7 +194,7 @@ fn has_failed_over_commit(log: &str, leaders: &[String]) -> bool {
     })
 }
 
-/// Returns the member's log without its first `from` bytes.
+/// Returns the member's log, starting at byte offset `from`.
 pub(super) fn since(member: &Member, from: usize) -> String {
     let bytes = fs::read(member.log()).unwrap_or_default();
     String::from_utf8_lossy(bytes.get(from..).unwrap_or_default()).into_owned()

@@ -25,11 +25,10 @@ use zebu_testkit::server::Product;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 pub(super) const SERVES_WITHIN: Duration = Duration::from_secs(90);
-/// Five clients. Three keep their sessions and move from server to server; the sessions of the other two are closed or
-/// expire.
+/// Five clients. Three keep their sessions and move from server to server; the other two close their sessions or let
+/// them expire.
 pub(super) const CLIENTS: [Habits; OPEN + 2] = [MOVING, MOVING, MOVING, RESTLESS, RESTLESS];
-/// Number of clients that leave their sessions open at the end. The data of every member must then contain these
-/// sessions.
+/// Number of clients that leave their sessions open at the end. Every member's data must then contain these sessions.
 pub(super) const OPEN: usize = 3;
 const RESTLESS: Habits = Habits {
     think: Duration::from_millis(25),
@@ -47,7 +46,7 @@ const POLL: Duration = Duration::from_millis(5);
 /// An ensemble to test, and what happens to it.
 #[derive(Clone, Debug)]
 pub(super) struct Case {
-    /// Programs of the members: the three voters, then the observers. The third voter is the first leader.
+    /// The program each member runs: the three voters first, then the observers. The third voter is the initial leader.
     pub(super) programs: Vec<Product>,
     /// Whether observers connect to followers instead of the leader (`observerMasterPort`).
     pub(super) masters: bool,
@@ -59,7 +58,7 @@ pub(super) struct Case {
     pub(super) local_sessions: bool,
     /// Whether the connections between members use TLS and SASL.
     pub(super) protection: Protection,
-    /// Number of times that each member is killed.
+    /// How many times each member is killed.
     pub(super) rounds: u32,
     /// Number of requests that clients must complete before the next member is killed or restarted.
     pub(super) requests: u64,
@@ -143,7 +142,7 @@ pub(super) fn observers(versions: &[JavaVersion], rounds: u32) -> Vec<Case> {
     cases
 }
 
-/// Returns the cases with Java servers only.
+/// Returns the Java-only test cases.
 pub(super) fn control(versions: &[JavaVersion], rounds: u32) -> Vec<Case> {
     let case = |version: &JavaVersion| Case {
         programs: vec![Product::Java(*version); 3],
@@ -159,7 +158,7 @@ pub(super) fn control(versions: &[JavaVersion], rounds: u32) -> Vec<Case> {
 }
 
 impl Case {
-    /// Describes the case in words.
+    /// Returns a human-readable description of the test case.
     pub(super) fn name(&self) -> String {
         let names: Vec<String> = self.programs.iter().map(|program| program.name()).collect();
         let mut name = format!("{} and {}, led by {}", names[0], names[1], names[2]);
@@ -207,7 +206,7 @@ impl Case {
         }
     }
 
-    /// Returns the configuration and the addresses of the members.
+    /// Returns the ensemble configuration and the members' addresses.
     fn layout(&self) -> Result<(Setup, Vec<Place>)> {
         let count = u16::try_from(self.programs.len())?;
         let mut setup = setup(self.local_sessions);
@@ -250,7 +249,7 @@ impl Case {
         Ok(faults)
     }
 
-    /// Kills one member after the other, the leader last. Returns the faults found by comparing digests.
+    /// Kills each member in turn, the leader last. Returns the faults found by comparing digests.
     fn kill_all(&self, context: &Context, ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<Vec<String>> {
         let more = || progress.more(self.requests);
         let mut faults = Vec::new();
@@ -262,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // When followers are wiped, the leader must run a different program from both of them. Only the initial
-            // leader does, so keep it alive.
+            // When followers are wiped, the leader must run a different program than they do. That is true only of the
+            // initial leader, so keep it alive.
             if !self.wiped {
                 victims.push(leader);
             }
@@ -296,7 +295,7 @@ impl Case {
     }
 }
 
-/// Returns the configuration that the ensembles of these tests share.
+/// Returns the ensemble configuration shared by these tests.
 pub(super) fn setup(local_sessions: bool) -> Setup {
     let local = ["localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"];
     let mut lines: Vec<String> = [

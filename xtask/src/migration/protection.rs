@@ -9,7 +9,7 @@ use crate::certificates::{Authority, PKCS_ECDSA_P256_SHA256};
 use crate::interop::kdc::Kdc;
 use zebu_testkit::ensemble::{Place, Setup};
 
-/// JAAS configuration with passwords: all members share one user.
+/// JAAS configuration for password authentication. All members share one user.
 const JAAS: &str = r#"
 QuorumServer {
     org.apache.zookeeper.server.auth.DigestLoginModule required user_member="the password of members";
@@ -20,7 +20,7 @@ QuorumLearner {
 "#;
 
 const REALM: &str = "EXAMPLE.COM";
-/// Service name of the members' Kerberos principals. The host name follows it.
+/// Service name in the members' Kerberos principals, where it precedes the host name.
 const SERVICE: &str = "zkquorum";
 
 /// Whether the connections between members use TLS and SASL.
@@ -28,7 +28,7 @@ const SERVICE: &str = "zkquorum";
 pub(super) struct Protection {
     /// Whether all server-to-server ports use mutual TLS.
     pub(super) tls: bool,
-    /// How every member must authenticate.
+    /// How members must authenticate.
     pub(super) sasl: Sasl,
 }
 
@@ -45,7 +45,7 @@ pub(super) enum Sasl {
 }
 
 impl Protection {
-    /// Returns a suffix for the name of a test case, such as `, with TLS`.
+    /// Returns a suffix for the test case name, such as `, with TLS`.
     pub(super) fn name(self) -> String {
         let sasl = match self.sasl {
             Sasl::No => None,
@@ -87,7 +87,7 @@ impl Protection {
     }
 }
 
-/// The settings for SASL between servers, in the order they must be enabled on a running ensemble.
+/// The server-to-server SASL settings, in the order they must be enabled on a running ensemble.
 pub(super) const SASL_STEPS: [&str; 3] = [
     "quorum.auth.enableSasl=true",
     "quorum.auth.learnerRequireSasl=true",
@@ -148,7 +148,7 @@ fn write(dir: &Path, name: &str, text: &str) -> Result<String> {
     Ok(path.display().to_string())
 }
 
-/// Returns a key with its certificate, and the certificate of the authority that issued it.
+/// Returns a key with its certificate, and the issuing CA's certificate.
 fn certificates() -> Result<(String, String)> {
     let authority = Authority::new("authority of the ensemble")?;
     Ok((authority.issue(&PKCS_ECDSA_P256_SHA256)?, authority.pem()))

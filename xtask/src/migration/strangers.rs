@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// this test are created below it.
 const ROOT: &str = "/strangers";
 
-/// Type numbers of requests.
+/// Request opcodes.
 const CREATE: i32 = 1;
 const DELETE: i32 = 2;
 const CHECK: i32 = 13;
@@ -71,7 +71,7 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
             let mut odd = open()?;
             odd.queue(&op);
             odd.flush()?;
-            // Both a reply and a closed connection are correct, depending on the request.
+            // Depending on the request, the server may either reply or close the connection.
             match odd.receive() {
                 Err(error) if is_hang(&error) => bail!("{op:?} is not answered"),
                 Ok(_) | Err(_) => {}

@@ -1,4 +1,4 @@
-//! Changes a running ensemble from no authentication between servers to required SASL. The servers are restarted one at
+//! Switches a running ensemble from no server-to-server authentication to mandatory SASL. Servers are restarted one at
 //! a time, as `docs/security.md` describes, and clients notice nothing but lost connections.
 
 use std::fs::OpenOptions;
@@ -22,7 +22,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Number of requests that clients must complete before the next server is restarted.
 const REQUESTS: u64 = 100;
 
-/// Changes an ensemble of these servers to required SASL while clients use it. Returns the faults found.
+/// Switches an ensemble of the given servers to mandatory SASL while clients are using it. Returns the faults found.
 ///
 /// # Errors
 /// When the ensemble does not start serving clients, or clients make no progress.
@@ -46,7 +46,7 @@ pub(super) fn run(context: &Context, loader: &Loader, programs: [Product; 3], di
     outcome.map_err(|error| ensemble.explain(error))
 }
 
-/// Adds the settings one after the other. For each setting, restarts all servers, the leader last.
+/// Enables the SASL settings one at a time, restarting all servers (the leader last) after each.
 fn change(context: &Context, ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<Vec<String>> {
     let mut faults = Vec::new();
     let mut digests = Digests::default();

@@ -23,7 +23,7 @@ const SESSION_MS: i32 = 20_000;
 const POLL: Duration = Duration::from_millis(5);
 /// Index of the member to be synchronized. The other two members run the same program as the leader.
 const LEARNER: usize = 2;
-/// Data of a write that only the learner logs and that is never committed.
+/// Payload of a write that only the learner logs and that is never committed.
 const NEVER: &str = "written-and-never-committed";
 
 /// How a leader synchronizes a learner.
@@ -34,7 +34,7 @@ enum Way {
     Trunc,
 }
 
-/// The programs of the leader and the learner.
+/// The programs that the leader and the learner run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Case {
     /// The leader's program.
@@ -54,7 +54,7 @@ pub(super) fn all(versions: &[JavaVersion]) -> Vec<Case> {
 }
 
 impl Case {
-    /// Describes the case in words.
+    /// Returns a human-readable description of the test case.
     pub(super) fn name(&self) -> String {
         format!("{} learns from {}", self.learner.name(), self.leader.name())
     }
@@ -194,7 +194,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Creates nodes through each of these members, and checks that none of the members has the uncommitted node.
+    /// Creates nodes through each of the given members, and checks that none of them has the uncommitted node.
     fn write(&mut self, members: &[usize]) -> Result<()> {
         const NODES: u32 = 30;
         for index in members {

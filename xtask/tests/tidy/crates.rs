@@ -5,8 +5,8 @@ use std::fs;
 use crate::expect_none;
 use crate::tree::{self, Package};
 
-/// Every crate of the workspace with the crates that it may use, as in `ARCHITECTURE.md`. A new crate or dependency is
-/// a design decision: change this table and that file together.
+/// Every workspace crate and the crates that it may depend on, as in `ARCHITECTURE.md`. A new crate or dependency is a
+/// design decision: change this table and that file together.
 const EDGES: [(&str, &[&str]); 18] = [
     ("zebu-proto", &[]),
     ("zebu-tree", &["zebu-proto"]),

@@ -1,12 +1,12 @@
-//! Checks the workspace itself. The checks need only the Rust toolchain, and no network.
+//! Checks the workspace itself. The checks need only the Rust toolchain, not network access.
 //!
 //! - [`crates`]: allowed dependencies between crates, lint settings, and the map in `ARCHITECTURE.md`;
 //! - [`purity`]: the pure crates do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
 //! - [`imports`]: the server's modules have no import cycles;
-//! - [`text`]: text that must not appear in any file of the project.
+//! - [`text`]: text that must not appear in any project file.
 //!
-//! A check returns a list of findings, each of which names the file at fault. The check passes if the list is empty.
+//! Each check returns a list of findings, each naming the offending file. The check passes if the list is empty.
 
 #![allow(clippy::unwrap_used, reason = "a check that cannot read the workspace has failed")]
 
@@ -17,7 +17,7 @@ mod purity;
 mod text;
 mod tree;
 
-/// Fails with a list of all findings, so that one run shows all of them.
+/// Fails if there are any findings, listing them all so that one run reveals every problem.
 #[track_caller]
 fn expect_none(findings: &[String]) {
     assert!(findings.is_empty(), "\n{}\n", findings.join("\n"));

@@ -48,14 +48,14 @@ enum Tests {
     Out,
 }
 
-/// Adds a root file and all files that its `mod` items include. The modules of a root file are in the same folder, as
-/// with a `mod.rs`.
+/// Adds a root file and every file that its `mod` items include. A root file's modules live in the same folder, as with
+/// `mod.rs`.
 fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     let folder = root.parent().unwrap().to_path_buf();
     follow(root, &folder, tests, reached);
 }
 
-/// Adds `file` and all its modules to `reached`. `folder` contains the files of these modules.
+/// Adds `file` and all its modules to `reached`. `folder` holds those modules' files.
 fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     // Skip missing files. The compiler reports them, unless a `cfg` attribute excludes the module.
     if file.exists() && reached.insert(file.to_path_buf()) {
@@ -125,7 +125,7 @@ pub(crate) fn is_for_tests(item: &Item) -> bool {
     has_cfg_test(attributes)
 }
 
-/// Returns whether the attributes include `#[cfg(test)]`, alone or as a part of `all(..)`.
+/// Returns whether the attributes include `#[cfg(test)]`, alone or inside `all(..)`.
 pub(crate) fn has_cfg_test(attributes: &[syn::Attribute]) -> bool {
     attributes
         .iter()

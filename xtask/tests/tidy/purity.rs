@@ -1,4 +1,4 @@
-//! The boundary of the pure crates: they must not access files, sockets, clocks or randomness.
+//! Checks that the pure crates stay pure: they must not access files, sockets, clocks or randomness.
 //!
 //! With `#![no_std]`, such access is a compile error in the crates' own code. These checks ensure that the attribute is
 //! still present, that no code uses `std` by name, and that no dependency enables `std` through its features.
@@ -98,7 +98,7 @@ fn pure_crates_build_without_default_features_and_without_std_below_them() {
     expect_none(&findings);
 }
 
-/// A library that cargo compiled while it built the pure crates.
+/// A library that cargo compiled while building the pure crates.
 struct Artifact {
     name: String,
     /// Path of the library's `lib.rs`.

@@ -1,4 +1,4 @@
-//! Checks for text that must not appear in any file of the project, and for the line endings of text files.
+//! Checks project files for forbidden text, and text files for wrong line endings.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ const MACHINE_PATHS: [&str; 5] = [
     concat!("bash", "_jobs"),
 ];
 
-/// Host names of package registries. No file may contain them, because users who build the project configure their own
+/// Package registry host names. No file may contain them, because users who build the project configure their own
 /// registry.
 const REGISTRIES: [&str; 9] = [
     concat!("crates", ".io"),
@@ -84,7 +84,7 @@ fn nothing_is_left_unfinished_or_ignored() {
 fn text_files_end_with_one_newline_and_have_unix_line_ends() {
     let mut findings = Vec::new();
     for file in tree::files() {
-        // Skip files of recorded bytes. They may happen to look like text, but must not be changed.
+        // Skip files that hold recorded bytes. They may happen to look like text, but must not be changed.
         let recorded = file
             .components()
             .any(|part| part.as_os_str() == "testdata" || part.as_os_str() == "corpus");

@@ -1,4 +1,4 @@
-//! The packages of the workspace, as reported by `cargo metadata`, and the files of the project.
+//! The workspace's packages, as reported by `cargo metadata`, and the project's files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,17 +8,17 @@ use serde_json::Value;
 
 use zebu_testkit::workspace::Workspace;
 
-/// Folders that do not contain project files: git's own folder, and those that builds and runs create.
+/// Folders that hold no project files: git's own folder, and those created by building or running the code.
 const MADE: [&str; 4] = [".git", "target", "zebu-data", "__pycache__"];
 /// Folders that the fuzzer creates inside `fuzz`.
 const MADE_BY_FUZZ: [&str; 2] = ["artifacts", "coverage"];
 
-/// Returns the root folder of the workspace.
+/// Returns the workspace root.
 pub(crate) fn root() -> PathBuf {
     Workspace::locate().root().to_path_buf()
 }
 
-/// A package of the workspace, or the separate package of the fuzz targets.
+/// A workspace package, or the separate package that holds the fuzz targets.
 #[derive(Debug)]
 pub(crate) struct Package {
     pub(crate) name: String,
@@ -35,14 +35,14 @@ pub(crate) struct Dependency {
     pub(crate) name: String,
     /// Whether only tests and benchmarks use the dependency.
     pub(crate) for_tests: bool,
-    /// Whether the default features of the dependency are enabled.
+    /// Whether the dependency's default features are enabled.
     pub(crate) default_features: bool,
     pub(crate) features: Vec<String>,
-    /// Whether the dependency is a crate of this workspace.
+    /// Whether the dependency is a crate in this workspace.
     pub(crate) ours: bool,
 }
 
-/// Returns all packages: the members of the workspace and, if it exists, the fuzz package.
+/// Returns all packages: the workspace members, plus the fuzz package if it exists.
 pub(crate) fn packages() -> Vec<Package> {
     let mut packages = metadata(&root().join("Cargo.toml"));
     let fuzz = root().join("fuzz/Cargo.toml");
@@ -113,7 +113,7 @@ fn dependency(value: &Value) -> Dependency {
     }
 }
 
-/// Returns the paths of all files of the project, relative to the root and sorted.
+/// Returns the sorted paths of all project files, relative to the workspace root.
 pub(crate) fn files() -> Vec<PathBuf> {
     let mut files = Vec::new();
     walk(&root(), Path::new(""), &mut files);

@@ -1,4 +1,4 @@
-//! A learner and the messages from its leader.
+//! Tests how a learner handles messages from its leader.
 
 use alloc::vec;
 
@@ -42,8 +42,8 @@ impl Follower {
         Self::with_epochs(Epoch(1), Epoch(2))
     }
 
-    /// Creates a follower that connects to a leader of epoch `leaders`. `own` is both the accepted and the current
-    /// epoch of the follower.
+    /// Creates a follower connecting to a leader whose epoch is `leaders`. `own` is used as both the follower's
+    /// accepted epoch and its current epoch.
     fn with_epochs(own: Epoch, leaders: Epoch) -> Self {
         let own = OwnHistory {
             accepted_epoch: own,
@@ -79,7 +79,7 @@ impl Follower {
         core::mem::take(&mut self.out)
     }
 
-    /// Receives `NEWLEADER` of epoch 2 with a configuration.
+    /// Receives `NEWLEADER` for epoch 2, carrying a configuration.
     fn hear_new_leader(&mut self, config: Arc<QuorumConfig>) -> Effects {
         let message = new_leader(Epoch(2));
         self.learner.receive(message, Some(config), Millis(2), &mut self.out);
@@ -165,7 +165,7 @@ fn each_epoch_of_a_history_is_saved_between_the_transactions_before_it_and_its_o
     assert_eq!(follower.saved(), vec![ack(zxid(9, 0))]);
 }
 
-/// Found by the simulator: after a crash the log had a later epoch than the epoch files.
+/// Found by the simulator: after a crash, the log contained a later epoch than the epoch files did.
 #[test]
 fn an_epoch_is_saved_before_its_first_transaction_is_logged() {
     let mut follower = Follower::new();
@@ -325,8 +325,8 @@ fn a_change_is_saved_before_it_is_logged_and_in_force_once_applied() {
     assert_eq!(served[1..], expected);
 }
 
-/// A configuration change must be saved before the history that contains it. Otherwise, after a crash in between, the
-/// server could become the leader without knowing the configuration.
+/// A configuration change must be saved before the history that contains it. Otherwise, a crash between the two writes
+/// could let the server become leader without knowing the configuration.
 #[test]
 fn a_committed_change_is_saved_before_the_history_that_has_it() {
     let mut follower = Follower::new();

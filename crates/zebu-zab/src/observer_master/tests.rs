@@ -100,7 +100,7 @@ impl Follower {
         Self { peer, now: Millis(2) }
     }
 
-    /// Creates an established follower that received `history` after DIFF.
+    /// Creates an established follower that received `history` in a DIFF synchronization.
     fn established(count_max: usize, history: &[LeaderMessage<Bytes>]) -> Self {
         let mut follower = Self::new(count_max);
         follower.peer.leader_connected(follower.now, &mut Vec::new());

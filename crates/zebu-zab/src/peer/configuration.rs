@@ -3,8 +3,8 @@
 use super::*;
 
 impl Peer {
-    /// Forgets a configuration change whose transaction is not in the log: see [`Members::forget_unlogged`]. The log
-    /// ends with `last`.
+    /// Forgets a configuration change whose transaction is missing from the log; see [`Members::forget_unlogged`].
+    /// `last` is the log's last zxid.
     pub(super) fn forget_unlogged(&mut self, last: Zxid, out: &mut Effects) {
         if self.config.members.forget_unlogged(last) {
             self.election.set_members(self.config.members.clone());
@@ -12,11 +12,13 @@ impl Peer {
         }
     }
 
-    /// Reports the newest configuration in this server's history. Call this if the history lacks the last proposed
-    /// configuration ([`Members::has_unlogged`]), before [`Peer::settled`] or [`Peer::truncated`] forgets it.
+    /// Reports the newest configuration in this server's history. Call this if the last proposed configuration is
+    /// missing from the history ([`Members::has_unlogged`]), and do so before [`Peer::settled`] or [`Peer::truncated`]
+    /// forgets that proposal.
     ///
-    /// Only one proposed configuration is saved, so the forgotten one may have replaced an earlier change that is in the
-    /// history. That change may be committed, and this server must not lead without a quorum of it.
+    /// Only one proposed configuration is saved at a time, so the one being forgotten may have overwritten an earlier
+    /// change that is in the history. That earlier change may be committed, so this server must not lead without a
+    /// quorum in its configuration.
     pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if config.version > self.config.members.committed().version {
             self.config_proposed(config, out);

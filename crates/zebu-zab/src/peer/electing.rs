@@ -1,4 +1,4 @@
-//! Runs the election and starts the resulting role.
+//! Runs the election and enters the resulting role.
 
 use super::*;
 
@@ -102,8 +102,8 @@ impl Peer {
             return;
         }
         let is_elsewhere = match notification.state {
-            // Within an election round, a server changes its vote only for a better one. A voter that already has a
-            // better vote will therefore not support this server again.
+            // Within an election round, a server only ever switches to a better vote, so a voter that already has a
+            // better vote will not support this server again.
             PeerState::Looking => {
                 let order = notification.vote.order(&self.election.decided_vote());
                 (notification.round, order) > (self.election.round(), Ordering::Equal)
@@ -156,7 +156,7 @@ impl Peer {
                 let leader = self.faults.in_leader(leader);
                 self.role = Role::Leading(leader);
                 out.push(Effect::OpenQuorumPort);
-                // Start discovery immediately, because an ensemble of one server needs no followers.
+                // Start discovery immediately, because a single-server ensemble needs no followers.
                 self.lead(out, |leader, effects| leader.begin(now, effects));
             }
             Decision::Learn { leader } => {

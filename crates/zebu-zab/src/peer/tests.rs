@@ -1,4 +1,4 @@
-//! Changes of a server's role.
+//! Tests for role transitions.
 
 use alloc::format;
 use alloc::sync::Arc;
@@ -36,7 +36,7 @@ fn says(state: PeerState, leader: i64, round: i64) -> Notification {
     }
 }
 
-/// Returns the settings of server 1, one of the voters in `members`.
+/// Returns the settings for server 1, one of the voters in `members`.
 fn voter(members: Members) -> PeerConfig {
     PeerConfig {
         sid: Sid(1),
@@ -68,7 +68,7 @@ fn looking_in(members: Members) -> Peer {
     peer
 }
 
-/// Creates server 1, which has won its first election with the vote of server 2. Server 3 is unreachable.
+/// Creates server 1, which has won its first election with server 2's vote. Server 3 is unreachable.
 fn elected() -> Peer {
     let (mut peer, mut out) = (looking(), Vec::new());
     peer.unreachable(Sid(3), Millis(0), &mut out);
@@ -152,8 +152,7 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let following = says(PeerState::Following, 1, 1);
     assert!(!settles_at(&mut waiting(Some(300)), late, 2, &following));
 
-    // Once a quorum of voters have reported their accepted epochs, losing a supporter no longer makes the server give
-    // up.
+    // Once a quorum of voters has reported accepted epochs, losing a supporter no longer makes the server give up.
     let mut peer = waiting(Some(300));
     let mut out = Vec::new();
     peer.learner_connected(LearnerId(1), Millis(2), &mut out);
@@ -166,8 +165,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// A leader has this server truncate a configuration change from its log. That leader then fails while this server is
-/// logging later transactions.
+/// A leader makes this server truncate a configuration change from its log, then fails while this server is logging
+/// later transactions.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -224,7 +223,7 @@ fn a_change_that_was_cut_off_the_log_is_forgotten() {
     );
 }
 
-/// The other servers were restored from a backup or emptied. Only this server still has the original data.
+/// The other servers were wiped or restored from a backup. Only this server still has the original data.
 #[test]
 fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     let own = OwnHistory {
@@ -256,9 +255,9 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// Only this server has accepted epoch 9, so the leader of epoch 8 refuses it. The leader resigns once it learns that
-/// this server's history is no newer than its own. With a nearly full disk, this server proposes no candidate, but must
-/// still report its history to that leader.
+/// Only this server has accepted epoch 9, so the epoch 8 leader rejects it. That leader resigns once it learns that
+/// this server's history is no newer than its own. Because its disk is nearly full, this server proposes no candidate,
+/// but it must still report its history to that leader.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -292,7 +291,7 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// The history ends with a proposal of the leader's own epoch, which is logged only after that epoch is saved.
+/// The history ends with a proposal from the leader's own epoch, which is logged only after that epoch has been saved.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {

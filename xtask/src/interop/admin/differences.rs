@@ -1,4 +1,4 @@
-//! The known differences between the answers of Java ZooKeeper 3.9.5 and zebu.
+//! Known differences between Java ZooKeeper 3.9.5's responses and zebu's.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 type Difference = (&'static str, &'static str, &'static str);
 
 const DIFFERENCES: &[Difference] = &[
-    // Metrics, in `mntr` and `monitor`.
+    // Metrics reported by `mntr` and `monitor`.
     ("*mntr", "zebu: *", MORE),
     ("*monitor", "zebu: *", MORE),
     ("*mntr", "java: *_zookeeper_write_per_namespace*", CONFIG),
@@ -60,7 +60,7 @@ const MORE: &str =
     "zebu also measures its own parts, and has names of other releases; a name of Java that is missing is still found";
 const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without a transaction";
 
-/// Indexes of the known differences that were found.
+/// Indexes of the known differences seen so far.
 #[derive(Default)]
 pub(super) struct Known(BTreeSet<usize>);
 
@@ -74,7 +74,7 @@ impl Known {
         found.is_some()
     }
 
-    /// Returns the known differences that were not found.
+    /// Returns the known differences that were never seen.
     pub(super) fn unused(&self) -> impl Iterator<Item = String> + '_ {
         let unused = DIFFERENCES
             .iter()

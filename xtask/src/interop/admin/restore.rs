@@ -1,4 +1,4 @@
-//! Restores a snapshot in an ensemble that zebu leads and Java servers follow.
+//! Restores a snapshot in an ensemble with a zebu leader and Java followers.
 //!
 //! Afterwards, all members must have the same tree and agree with the leader's digests. This must still hold after a
 //! restart.
@@ -18,7 +18,7 @@ use zebu_testkit::server::Product;
 use zebu_testkit::tree::{self, Tree};
 use zebu_testkit::{ports, process};
 
-/// The members. The last one leads.
+/// The ensemble's members. The last one is the leader.
 const PROGRAMS: [Product; 3] = [
     Product::Java(JavaVersion::Debian38),
     Product::Java(JavaVersion::Maven39),
@@ -27,10 +27,10 @@ const PROGRAMS: [Product; 3] = [
 const LEADER: usize = 2;
 const SUPER: &str = "digest super:secret";
 const TIMEOUT_MS: i32 = 30_000;
-/// Time to live of a node, in milliseconds. Long enough to outlast the test.
+/// Node TTL in milliseconds. Long enough to outlast the test.
 const TTL_MS: i64 = 3_600_000;
 
-/// The whole run is one check.
+/// Runs the restore test, which counts as a single check.
 pub(super) fn run(context: &Context) -> Result<Tally> {
     let folder = tempfile::tempdir()?;
     let places = Place::loopback_free(3)?;

@@ -1,5 +1,5 @@
-//! Damages files while the server is down. The server must either repair the damage and have all data, or refuse to
-//! start. A refusal must name the file and a remedy, and the remedy must work.
+//! Damages files while the server is down. The server must either repair the damage without losing data or refuse to
+//! start. If it refuses, it must name the file and suggest a remedy that works.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -33,7 +33,7 @@ const FILES_MIN: usize = 4;
 /// How the server must react.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Expected {
-    /// The server starts and has all data. Its log contains this string.
+    /// The server starts with all its data intact. Its log contains this string.
     Serve(&'static str),
     /// The server exits with code 3. Its error message contains all of these strings.
     Refuse(&'static [&'static str]),
@@ -205,7 +205,7 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Sorts the log files by age, and returns the middle one.
+/// Sorts the log files by age and returns the middle one.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());
@@ -237,8 +237,8 @@ fn open(path: &Path) -> Result<fs::File> {
     file.with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Flips one bit in the first nonzero byte after the first third of the file. Does not start in the middle, because the
-/// second half may consist of zeros.
+/// Flips one bit in the first nonzero byte past the first third of the file. The search does not start in the middle,
+/// because the second half may be all zeros.
 fn flip(path: &Path) -> Result<String> {
     let bytes = fs::read(path)?;
     let from = bytes.len() / 3;

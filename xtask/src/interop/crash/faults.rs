@@ -38,7 +38,7 @@ const SETUP_WITHOUT_SNAPSHOTS: Setup = Setup {
 enum When {
     /// Under load.
     Serving,
-    /// While the server starts.
+    /// During server startup.
     Starting,
 }
 
@@ -51,7 +51,7 @@ struct Fault {
     faults: &'static str,
     /// Maximum file size in bytes; 0 for no limit.
     file_bytes: u32,
-    /// Acceptable exit codes: several if timing determines which file is affected.
+    /// Acceptable exit codes. There are several if timing determines which file is affected.
     codes: &'static [i32],
     /// Strings that the error message must contain: the location, the cause, and the remedy.
     words: &'static [&'static str],
@@ -98,8 +98,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of the log fails",
         when: When::Serving,
-        // Fail the ninth fsync of the folder. The server syncs the folder a few times at startup, and twice for each
-        // new log file.
+        // Fail the ninth fsync of the log folder. The server syncs it a few times at startup, and twice for each new
+        // log file.
         faults: "sync:/log/version-2$:9:once:EIO",
         file_bytes: 0,
         codes: &[11],
@@ -140,8 +140,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of snapshots fails",
         when: When::Serving,
-        // This folder also contains `zebu.expected-log`, which belongs to the log. The exit code is 11 if the fault
-        // affects that file, and 10 if it affects a snapshot.
+        // The snapshot folder also contains `zebu.expected-log`, which belongs to the log. The exit code is 11 if the
+        // fault hits that file, and 10 if it hits a snapshot.
         faults: "sync:/data/version-2$:4:once:EIO",
         file_bytes: 0,
         codes: &[10, 11],

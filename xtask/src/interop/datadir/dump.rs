@@ -147,7 +147,7 @@ pub(crate) struct Loader {
 }
 
 impl Loader {
-    /// Compiles `Dump.java` with the newest Java release. The compiled program also runs with the other releases.
+    /// Compiles `Dump.java` against the newest Java ZooKeeper release. The result also runs with the other releases.
     pub(crate) fn build(context: &Context) -> Result<Self> {
         let workspace = context.workspace();
         let classes = workspace.interop_target("datadir");

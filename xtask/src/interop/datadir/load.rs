@@ -12,23 +12,23 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session, Ticket, code};
 
-/// Name and password of the user with all permissions.
+/// The superuser's name and password.
 pub(crate) const SUPER: &str = "super:hop";
 /// The user [`SUPER`] as written in the server configuration: the name, and the SHA-1 digest of the name and password.
 pub(crate) const SUPER_DIGEST: &str = "super:elebGLi7JBvptHV9uUZywusZDE0=";
-/// An ordinary user, in the form used in ACLs.
+/// An ordinary user's id, as it appears in ACLs.
 const BOB: &str = "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=";
 const BOB_CREDENTIALS: &str = "bob:secret";
 /// Timeouts, in milliseconds, of sessions that must not expire before the suite ends.
 const LONG_MS: [i32; 3] = [600_000, 900_000, 1_200_000];
 /// The minimum session timeout that the servers grant.
 const SHORT_MS: i32 = 1_000;
-/// Number of clients that write at the same time.
+/// Number of concurrent writers.
 const CROWD: u64 = 4;
 /// Number of transactions per client.
 const CROWD_WRITES: u64 = 250;
-/// Time limit for a server to delete empty containers, and nodes whose TTL or session has expired. A JVM on a loaded
-/// machine is slow.
+/// Time limit for a server to delete empty containers and nodes whose TTL or session has expired. A JVM can be slow on
+/// a loaded machine.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
 /// How often to check whether the server has deleted an expired node.
 const POLL: Duration = Duration::from_millis(50);
@@ -79,8 +79,8 @@ impl Load {
         Ok(())
     }
 
-    /// Makes every kind of change once, one after the other. Then waits until the server has deleted empty containers,
-    /// and nodes whose TTL or session has expired.
+    /// Makes one change of every kind, in sequence. Then waits until the server has deleted empty containers and nodes
+    /// whose TTL or session has expired.
     pub(super) fn everything(&mut self, address: SocketAddr) -> Result<()> {
         self.hop += 1;
         let root = format!("/hop{}", self.hop);

@@ -89,7 +89,7 @@ struct Pattern {
     used: Cell<bool>,
 }
 
-/// The format of the file.
+/// Structure of `interop/differences.toml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -117,18 +117,18 @@ fn anything() -> String {
 }
 
 impl Differences {
-    /// Parses the list.
+    /// Parses the list of allowed differences.
     ///
     /// # Errors
-    /// When the text is not valid TOML, contains an unknown key, or an entry has no reason, no pattern or an unknown
-    /// reference.
+    /// When the text is not valid TOML or has an unknown key, or when an entry lacks a reason or pattern or names an
+    /// unknown reference server.
     pub(super) fn parse(text: &str) -> Result<Self> {
         let file: File = toml::from_str(text).context("differences.toml cannot be read")?;
         let entries = file.difference.into_iter().map(Entry::new).collect::<Result<_>>()?;
         Ok(Self { entries })
     }
 
-    /// Returns whether the list of allowed differences covers this one. Marks every matching pattern as used.
+    /// Returns whether the given difference is allowed. Marks every matching pattern as used.
     pub(super) fn cover(&self, version: JavaVersion, driver: &str, scenario: &str, difference: &Difference) -> bool {
         let mut covered = false;
         for entry in self

@@ -16,21 +16,21 @@ use zebu_testkit::process::tail;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 use zebu_testkit::workspace::Workspace;
 
-/// Time limit for a driver. On a loaded machine, the slowest driver takes half a minute. Each single wait in a driver
-/// is limited to 20 seconds.
+/// Time limit for a driver. The slowest one takes half a minute on a loaded machine. Each individual wait within a
+/// driver is limited to 20 seconds.
 const DRIVER_WITHIN: Duration = Duration::from_secs(300);
 /// How often to check whether a driver has exited.
 const POLL: Duration = Duration::from_millis(20);
-/// Default tick time of a profile, in milliseconds.
+/// A profile's default tick time, in milliseconds.
 const TICK_MS: u32 = 500;
 
 /// Name of the scenario that reports a failure of the driver itself.
 const BROKEN: &str = "driver-failed";
 
-/// Names of the server configurations for which the driver `raw` has scenarios.
+/// Names of the server configurations that the `raw` driver has scenarios for.
 const RAW_PROFILES: &[&str] = &["full", "fresh", "plain", "enforce", "open", "removal", "limit", "total"];
 
-/// A driver that can be started.
+/// A driver that is ready to run.
 #[derive(Debug)]
 pub(super) struct Driver {
     name: String,
@@ -141,7 +141,7 @@ impl Driver {
         self.profiles
     }
 
-    /// Starts a new server with this profile, runs the driver, and returns its output.
+    /// Starts a fresh server with the given profile, runs the driver against it, and returns the driver's output.
     ///
     /// If the driver fails, the failure is reported as an extra scenario, and the scenarios before it still count.
     ///
@@ -193,8 +193,8 @@ fn run_to_end(command: &mut Command, output: &Path, errors: &Path) -> Result<Opt
     }
 }
 
-/// Returns the server configuration of a profile: lines of `zoo.cfg` from `NAME.cfg`, and system properties from
-/// `NAME.flags` if that file exists.
+/// Returns a profile's server configuration: `zoo.cfg` lines from `NAME.cfg`, and system properties from `NAME.flags`
+/// if that file exists.
 fn server_config(workspace: &Workspace, profile: &str) -> Result<ServerConfig> {
     let folder = workspace.interop_source("drivers").join("profiles");
     let lines = read(&folder.join(format!("{profile}.cfg")))?.context("the profile has no file")?;

@@ -1,4 +1,4 @@
-//! Compares the names of metrics with those of Java ZooKeeper.
+//! Compares zebu's metric names with Java ZooKeeper's.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-/// Role of a server, as in the list of names.
+/// A server's role, as it appears in the list of Java's metric names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Leader,
@@ -23,16 +23,16 @@ impl Role {
     }
 }
 
-/// The names of Java ZooKeeper's metrics, and the reasons why zebu's names differ.
+/// Java ZooKeeper's metric names, and the documented reasons why zebu's differ.
 pub(super) struct Names {
     page: Vec<Name>,
     mntr: Vec<Name>,
     reasons: Vec<Reason>,
-    /// Indexes of the reasons that were needed to explain a difference.
+    /// Indexes of the documented reasons that have explained a difference so far.
     used: BTreeSet<usize>,
 }
 
-/// Name of a metric, and the server roles in which Java ZooKeeper reports it. An empty list of roles means all roles.
+/// A metric name and the server roles in which Java ZooKeeper reports it. An empty role list means all roles.
 struct Name {
     name: String,
     roles: Vec<String>,
@@ -44,17 +44,17 @@ struct Reasons {
     difference: Vec<Reason>,
 }
 
-/// Names that only one side reports.
+/// Metric names that only zebu or only Java ZooKeeper reports, and the reason why.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Reason {
     /// The only product that reports these metrics: `java` or `zebu`.
     side: String,
-    /// Names of metrics, or patterns in which `*` matches any string.
+    /// Metric names, or patterns in which `*` matches any string.
     names: Vec<String>,
     reason: String,
-    /// Whether the names come from another release of ZooKeeper or from a metrics collector, rather than being chosen
-    /// for zebu.
+    /// Whether the names come from another ZooKeeper release or from a metrics collector, rather than being chosen for
+    /// zebu.
     #[serde(default)]
     is_given: bool,
 }
@@ -74,7 +74,7 @@ fn matches(pattern: &str, name: &str) -> bool {
 }
 
 impl Names {
-    /// Reads the lists in `interop/metrics`.
+    /// Reads the lists of metric names and known differences from `interop/metrics`.
     ///
     /// # Errors
     /// If a list is missing or invalid.
@@ -114,7 +114,7 @@ impl Names {
         self.page.iter().any(|java| java.name == name) || given.any(|reason| reason.covers("zebu", name))
     }
 
-    /// Compares the names of the metrics on a page with those of a Java server.
+    /// Compares the names on a metrics page with those that a Java server reports.
     ///
     /// # Errors
     /// If a difference has no documented reason.
@@ -128,7 +128,7 @@ impl Names {
         self.compare(&expected, &found)
     }
 
-    /// Compares the keys in a reply to `mntr`, and their order, with those of a Java server.
+    /// Compares the keys in an `mntr` reply, and their order, with a Java server's.
     ///
     /// # Errors
     /// If a difference has no documented reason, or the order differs.
@@ -169,7 +169,7 @@ impl Names {
         Ok(())
     }
 
-    /// Checks that every listed reason still explains a difference.
+    /// Checks that every reason in `differences.toml` still explains an actual difference.
     ///
     /// # Errors
     /// If a reason is no longer needed.

@@ -16,7 +16,7 @@ use zebu_testkit::process::Process;
 /// Time limit for Prometheus to start, and for a query to return the expected result. Prometheus scrapes the servers
 /// and checks its rules every second.
 const WITHIN: Duration = Duration::from_secs(20);
-/// Pause between two queries.
+/// Delay between queries.
 const POLL: Duration = Duration::from_millis(200);
 
 /// A running Prometheus server. Dropping the value kills the process.
@@ -25,11 +25,11 @@ pub(super) struct Prometheus {
     _process: Process,
 }
 
-/// An alert that fires.
+/// An alert that is firing.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Alert {
     name: String,
-    /// Address of the server that causes the alert.
+    /// Address of the server that triggered the alert.
     instance: String,
 }
 
@@ -70,7 +70,7 @@ struct Labels {
 }
 
 impl Prometheus {
-    /// Starts a server that scrapes `targets` and checks the rules.
+    /// Starts a Prometheus server that scrapes `targets` and evaluates the alert rules.
     ///
     /// # Errors
     /// If the server does not start.
@@ -104,7 +104,7 @@ impl Prometheus {
         Ok(reply.data)
     }
 
-    /// Waits until all targets have been scraped without an error.
+    /// Waits until all targets have been scraped successfully.
     pub(super) fn wait_for_targets(&mut self, count: usize) -> Result<()> {
         self.wait("the servers are not scraped", |prometheus| {
             let targets: Targets = prometheus.ask("targets")?;
@@ -134,7 +134,7 @@ impl Prometheus {
         })
     }
 
-    /// Returns the alerts that fire.
+    /// Returns the alerts that are currently firing.
     pub(super) fn alerts(&self) -> Result<Vec<Alert>> {
         let alerts: Alerts = self.ask("alerts")?;
         let firing = alerts.alerts.into_iter().filter(|alert| alert.state == "firing");

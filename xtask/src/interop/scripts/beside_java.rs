@@ -17,16 +17,16 @@ use zebu_testkit::process;
 
 /// Time limit for a server to start serving clients. JVMs have been seen to take 5 seconds on a loaded machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// Interval between two checks of a server.
+/// How often to check whether a server is serving clients.
 const POLL: Duration = Duration::from_millis(20);
-/// Folder of the scripts in Debian's package.
+/// Folder where Debian's package installs its scripts.
 const DEBIAN_SCRIPTS: &str = "/usr/share/zookeeper/bin";
 
-/// A script call: the script's name, its arguments and its input. `AT` is replaced by the address of the server, and
-/// `CFG` by its configuration file.
+/// A script invocation: the script's name, arguments and input. `AT` is replaced with the server's address, and `CFG`
+/// with its configuration file.
 type Call = (&'static str, &'static str, &'static str);
 
-/// The calls, in order. They share one server.
+/// The script invocations, in order. They all use the same server.
 const CALLS: &[Call] = &[
     ("zkServer.sh", "status CFG", ""),
     ("zkServer.sh", "stop CFG", ""),
@@ -48,8 +48,8 @@ const CALLS: &[Call] = &[
     ("zkServer.sh", "status CFG", ""),
 ];
 
-/// Configurations in which `status` must find the client port. Each consists of the lines of `zoo.cfg` after `dataDir`,
-/// the dynamic file, and `myid`. `DIR` is replaced by the directory of these files.
+/// Configurations in which `status` must find the client port. Each consists of the `zoo.cfg` lines after `dataDir`,
+/// the dynamic file, and `myid`. `DIR` is replaced with the directory containing these files.
 const PLACES: &[(&str, &str, &str)] = &[
     ("server.1=localhost:1:2;PORT", "", "1"),
     ("server.1=localhost:1:2:participant;[::1]:PORT", "", "1"),
@@ -106,8 +106,8 @@ fn java_scripts(context: &Context, home: &Path) -> Result<PathBuf> {
     Ok(bin)
 }
 
-/// Runs every script call in the list. Returns the output and exit codes, with ports, process ids and directories
-/// replaced by placeholders.
+/// Runs every script invocation. Returns the output and exit codes, with ports, process ids and directories replaced
+/// with placeholders.
 fn transcript(scripts: &Path) -> Result<Vec<String>> {
     let dir = tempfile::tempdir().context("no temporary folder")?;
     let port = ports::free_port()?;
@@ -173,7 +173,7 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
     Ok(all)
 }
 
-/// Returns the lines that zkCli prints when the state of the connection changes.
+/// Returns the lines that zkCli prints when the connection state changes.
 fn event(state: &str) -> String {
     format!("\nWATCHER::\n\nWatchedEvent state:{state} type:None path:null\n")
 }

@@ -48,7 +48,7 @@ impl<'a> Authority<'a> {
         Ok(authority)
     }
 
-    /// Returns the folder with the files.
+    /// Returns the folder containing the authority's files.
     pub(super) fn folder(&self) -> &Path {
         &self.folder
     }

@@ -1,4 +1,4 @@
-//! Builds the client programs, and describes how to start them.
+//! Builds the client programs and describes how to start them.
 
 use std::ffi::OsString;
 use std::fs;
@@ -12,12 +12,12 @@ use crate::interop::kazoo;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
-/// A client that can be started.
+/// A client program that is ready to run.
 #[derive(Debug)]
 pub(super) struct Program {
-    /// Name of the program in reports, in its certificate, and in the tree.
+    /// The program's name, as used in reports, in its certificate and in the znode tree.
     pub(super) name: &'static str,
-    /// The program and its first arguments.
+    /// The executable and its leading arguments.
     pub(super) start: Vec<OsString>,
     /// Whether the program can also authenticate with a password.
     pub(super) has_sasl: bool,
@@ -79,7 +79,7 @@ fn go(context: &Context, source: &Path, built: &Path) -> Result<Program> {
     })
 }
 
-/// Debian's C client is built without OpenSSL, so its source is compiled here together with the program.
+/// Builds the C program together with the C client's source, because Debian's build of the client lacks OpenSSL.
 fn c(context: &Context, source: &Path, built: &Path) -> Result<Program> {
     const PARTS: [&str; 8] = [
         "zookeeper",
@@ -108,7 +108,7 @@ fn c(context: &Context, source: &Path, built: &Path) -> Result<Program> {
 
     let program = built.join("c");
     let mut cc = Command::new("cc");
-    // `-w` disables warnings, because all of them come from the source of the C client library.
+    // `-w` disables warnings, which all come from the C client library's source.
     cc.args(["-O1", "-w", "-D_GNU_SOURCE", "-DTHREADED", "-DHAVE_OPENSSL_H"]);
     for folder in [
         &source.join("c"),
@@ -130,12 +130,12 @@ fn c(context: &Context, source: &Path, built: &Path) -> Result<Program> {
     })
 }
 
-/// Returns the folder to which [`install_c_library`] installs the source of the C client.
+/// Returns the folder where [`install_c_library`] puts the C client's source.
 pub(super) fn c_library(workspace: &Workspace) -> PathBuf {
     workspace.interop_target("c-client").join("source")
 }
 
-/// Returns a `deb-src` line for apt, so that it finds the source packages of the installed Debian release.
+/// Returns a `deb-src` line that lets apt find source packages for the installed Debian release.
 fn source_list(context: &Context) -> Result<String> {
     let package = context.run(Command::new("apt-get").args(["download", "--print-uris", "zookeeper"]))?;
     let server = package
@@ -150,7 +150,7 @@ fn source_list(context: &Context) -> Result<String> {
     Ok(format!("deb-src [signed-by={keys}] {server} {release} main\n"))
 }
 
-/// Downloads Debian's source package of ZooKeeper. Leaves the system's own package lists unchanged.
+/// Downloads Debian's ZooKeeper source package. Leaves the system's own package lists unchanged.
 pub(super) fn install_c_library(context: &Context) -> Result<()> {
     let workspace = context.workspace();
     let folder = workspace.interop_target("c-client");

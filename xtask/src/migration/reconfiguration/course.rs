@@ -1,4 +1,4 @@
-//! Changes the servers of an ensemble step by step, with checks after each change.
+//! Changes an ensemble's membership step by step, running checks after each change.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -26,11 +26,11 @@ use zebu_testkit::server::Product;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
-/// How long to retry a change that is refused because the joining servers are not synchronized yet.
+/// How long to keep retrying a change that is rejected because the joining servers have not synchronized yet.
 const CHANGES_WITHIN: Duration = Duration::from_secs(60);
-/// Time limit, after the reply to a change, for every member to store the new server list and show it to clients.
+/// Time limit for every member to store and serve the new server list, counted from the reply to the change.
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
-/// How long to wait for a change to take effect when the reply was lost. After that, the request is sent again.
+/// How long to wait for a change to take effect if the reply was lost, before resending the request.
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
@@ -63,15 +63,15 @@ const ENDS: Habits = Habits {
 /// Maximum number of errors to report per log.
 const SHOWN: usize = 6;
 
-/// An ensemble whose servers are changed step by step.
+/// An ensemble whose membership is changed step by step.
 pub(super) struct Course<'a> {
     context: &'a Context,
     name: String,
     crashes: bool,
     random: Random,
-    /// The current servers of the ensemble, and those about to join it.
+    /// The ensemble's current servers, plus those about to join.
     ensemble: Ensemble,
-    /// Members that have not been started yet, in the order of their ids.
+    /// Members that have not been started yet, ordered by id.
     waiting: Vec<Member>,
     /// Members that have left the ensemble and are stopped.
     left: Vec<Member>,
@@ -109,7 +109,7 @@ impl<'a> Course<'a> {
         self.ensemble.explain(error)
     }
 
-    /// Makes all planned changes to the membership of the ensemble under load. Returns the faults found in the members'
+    /// Makes all planned membership changes while the ensemble is under load. Returns the faults found in the members'
     /// data and logs and in the clients' histories.
     ///
     /// # Errors
@@ -150,7 +150,7 @@ impl<'a> Course<'a> {
         self.settle(progress)?;
         let entries = self.entries(|_| false);
         self.agree(&entries, AGREED_WITHIN)?;
-        // Two servers join, so that there are five.
+        // Two servers join, bringing the total to five.
         let joining = self.call_in(2, progress)?;
         self.step(progress, "two join", |course| {
             let lines: Vec<String> = joining.iter().map(|sid| course.line(*sid, false)).collect();
@@ -187,7 +187,7 @@ impl<'a> Course<'a> {
         })
     }
 
-    /// Returns the id of a random member, excluding the id passed as `not`.
+    /// Returns the id of a random member other than `not`.
     fn other_than(&mut self, not: u8) -> u8 {
         let members = self.ensemble.members().iter().map(Member::sid);
         let others: Vec<u8> = members.filter(|sid| *sid != not).collect();
@@ -231,7 +231,7 @@ impl<'a> Course<'a> {
         Ok(())
     }
 
-    /// Waits until all members serve clients, one of them leads, all others are synchronized, and clients have made
+    /// Waits until all members are serving, one is the leader, the rest are synchronized, and clients have made
     /// progress.
     fn settle(&mut self, progress: &Progress<'_>) -> Result<()> {
         let leader = self.ensemble.wait_until_all_serve(SERVES_WITHIN)?;
@@ -273,7 +273,7 @@ impl<'a> Course<'a> {
             .unwrap_or_default()
     }
 
-    /// Returns the server list that contains every current member.
+    /// Returns a server list containing every current member.
     fn entries(&self, is_observer: impl Fn(u8) -> bool) -> Entries {
         let members = self.ensemble.members().iter();
         members
@@ -366,8 +366,8 @@ impl<'a> Course<'a> {
         all.map(Member::role).position(|role| role == Role::Leader)
     }
 
-    /// Waits until every member stores the same server list and shows it to clients. The list must contain the expected
-    /// servers and be newer than the previous one.
+    /// Waits until every member has stored the same server list and serves it to clients. The list must contain the
+    /// expected servers and be newer than the previous one.
     fn agree(&mut self, expected: &Entries, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         loop {

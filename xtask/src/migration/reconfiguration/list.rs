@@ -10,21 +10,21 @@ use anyhow::{Context as _, Result, bail, ensure};
 use zebu_testkit::client::{Answer, Op, Session};
 use zebu_testkit::ensemble::Member;
 
-/// The node that contains the list.
+/// The znode that holds the server list.
 pub(super) const NODE: &str = "/zookeeper/config";
 
 const SESSION_MS: i32 = 10_000;
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Entries of a list, by server id.
+/// Server list entries, keyed by server id.
 pub(super) type Entries = BTreeMap<u8, Entry>;
 
-/// The entry of a server in a list.
+/// One server's entry in the server list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// Whether the server is an observer.
     pub(super) is_observer: bool,
-    /// Address for clients.
+    /// Address that clients connect to.
     pub(super) client: SocketAddr,
 }
 
@@ -48,10 +48,10 @@ pub(super) struct List {
 }
 
 impl List {
-    /// Parses the data of the node that stores the server list.
+    /// Parses the contents of the znode that stores the server list.
     ///
     /// # Errors
-    /// When a line does not have the format that servers write.
+    /// When a line is not in the format that servers write.
     pub(super) fn parse(text: &str) -> Result<Self> {
         let mut version = None;
         let mut entries = Entries::new();

@@ -62,8 +62,8 @@ fn a_change_and_later_proposals_need_quorums_of_both_configurations() {
     );
     bench.propose(next);
     bench.flushed(next);
-    // Servers 1 and 2 are a quorum of the old configuration. In the new configuration, only server 1 has the
-    // transaction, which is not enough for a quorum.
+    // Servers 1 and 2 form a quorum in the old configuration. In the new one, only server 1 has the transaction, which
+    // is not enough for a quorum.
     assert_eq!(bench.hear(TWO, &ack(next)), vec![]);
     let committed = bench.hear(FOUR, &ack(CHANGE));
     let leader = Sid(1);
@@ -193,7 +193,8 @@ fn a_leader_that_removes_itself_names_the_most_advanced_follower() {
             "that is the next leader's matter"
         );
     }
-    // Learners disconnect when they receive the change. The leader stops when the last one has disconnected.
+    // Learners disconnect when they receive the configuration change. The leader stops once the last learner has
+    // disconnected.
     let mut out = Vec::new();
     for id in [TWO, FOUR] {
         bench.leader.lost(id, &mut out);
@@ -274,9 +275,9 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
     );
 }
 
-/// A new leader commits an unfinished change together with the history, once a quorum of each configuration has that
-/// history. The new epoch also needs both quorums. Java ZooKeeper requires only a quorum of the old configuration, so a
-/// second leader, elected under the new configuration, could begin the same epoch.
+/// A new leader commits an unfinished configuration change along with its history, once a quorum in each configuration
+/// has that history. The new epoch also needs both quorums. Java ZooKeeper requires a quorum only in the old
+/// configuration, so a second leader elected under the new one could start the same epoch.
 #[test]
 fn an_unfinished_change_is_committed_by_quorums_of_both_configurations() {
     let mut bench = dynamic(Some(config(&[1, 4, 5], LAST)));
@@ -374,8 +375,8 @@ fn a_server_that_joins_with_the_change_it_finishes_leads() {
     );
 }
 
-/// Server 4 is a voter only in the proposed configuration. Its longer history contains transactions that can no longer
-/// be committed, so the leader needs server 4 only if there is no quorum without it.
+/// Server 4 is a voter only in the proposed configuration. Its history is longer, but the extra transactions can no
+/// longer be committed, so the leader needs server 4 only if there is no quorum without it.
 #[test]
 fn a_longer_history_of_a_voter_of_an_uncommitted_change_counts_only_if_needed() {
     for (voters, is_needed) in [(&[1, 2, 4][..], false), (&[1, 4], true)] {
