@@ -155,8 +155,9 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 /// These seeds failed in earlier campaigns. With the first, a leader learned late that a quorum had stored its history.
 /// With the next two, a leader completed a membership change that left it ineligible to lead. With 36301081, a follower
 /// applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped server asked
-/// for the leader so rarely that it missed every one of a series of short epochs. With the last, the checks that assume
-/// no faults began while the leader was still shutting down.
+/// for the leader so rarely that it missed every one of a series of short epochs. With 54023535, the checks that assume
+/// no faults began while the leader was still shutting down. With the last, a torn log file that a Java server had left
+/// in place was later mistaken for damage.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [
@@ -172,6 +173,7 @@ fn seeds_that_failed_once_pass() {
         ("rough", 36_301_081),
         ("rough", 52_020_153),
         ("low-disks", 54_023_535),
+        ("mixed", 57_000_643),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -136,9 +136,8 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so sync the directory only once for `currentEpoch` and
-        // `zebu.expected-log`. If a power failure preserves only one of the two updates, that file is still correct,
-        // because the epoch's history is already durable.
+        // Clients are waiting for the new leader, so `currentEpoch` and `zebu.expected-log` share one directory sync. A
+        // power failure may keep either update without the other, which is safe because the history is already durable.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;

@@ -164,6 +164,8 @@ impl Store {
             Some(snapshot) if snapshot.is_half_installed() => self.complete_installation(snapshot, whole, rules)?,
             _ => whole,
         };
+        let mut earlier = whole.iter().rev().skip(1);
+        let overtaken = earlier.find(|file| rules.marked == Some(file.first)).cloned();
         let mut log = LogIterator::over(self.shared().disk.clone(), whole, base, rules)?;
         recovered.last_zxid = replay(&mut log, base, sink, &mut recovered.txns, lost)?;
         recovered.log_files = log.files().len();
@@ -178,6 +180,9 @@ impl Store {
         self.remove_unfinished_snapshots()?;
         self.rejoin(&log, &mut recovered.rejoined)?;
         self.cut_tails(&log, tails, &mut recovered.cuts)?;
+        if let Some(file) = overtaken {
+            recovered.cuts.extend(self.repair_overtaken(&file, rules)?);
+        }
         let new = recovered.snapshot.is_none() && recovered.txns == 0;
         if !(new && self.is_new()) {
             self.sync_files(&log, recovered.snapshot.as_ref())?;
@@ -391,20 +396,45 @@ impl Store {
             .map(|part| part.end - part.start)
             .sum();
         let end = if bytes > 0 { end.after_removing(bytes) } else { end };
+        cuts.extend(self.repair_end(file, end)?);
+        Ok(())
+    }
+
+    /// Repairs the end of the last log file that zebu wrote, if a Java server has since continued in a later file.
+    ///
+    /// A power failure may have left a gap in the file's last batch, which Java ZooKeeper takes for the end of the file.
+    /// Zebu tolerates such a gap only while `zebu.newest-log` names the file, so the gap must be removed before the next
+    /// log file is created.
+    fn repair_overtaken(&self, file: &LogFile, rules: ReadRules) -> Result<Option<Cut>, StoreError> {
+        let find_end = || {
+            let mut reader = LogFileReader::open(&*self.shared().disk, file.clone(), rules)?;
+            while reader.next()?.is_some() {}
+            Ok(reader.end())
+        };
+        match find_end() {
+            Ok(Some(end)) => self.repair_end(file, end),
+            // Replay has succeeded, so a damaged file is older than the snapshot and must not prevent startup.
+            Ok(None) | Err(StoreError::Log(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes a log file's last batch durable, and removes an incomplete write after it.
+    fn repair_end(&self, file: &LogFile, end: FileEnd) -> Result<Option<Cut>, StoreError> {
         let disk = &*self.shared().disk;
         let reader = LogFileReader::open(disk, file.clone(), self.read_rules()?)?;
         log::write_again(disk, file, end, &reader)?;
-        if let FileEnd::Torn { offset, problem } = end {
-            let kept = self.keep_end(file, offset)?;
-            log::cut_at(disk, &file.path, offset)?;
-            cuts.push(Cut {
-                path: file.path.clone(),
-                offset,
-                problem: Some(problem),
-                kept,
-            });
-        }
-        Ok(())
+        let FileEnd::Torn { offset, problem } = end else {
+            return Ok(None);
+        };
+        let kept = self.keep_end(file, offset)?;
+        log::cut_at(disk, &file.path, offset)?;
+        Ok(Some(Cut {
+            path: file.path.clone(),
+            offset,
+            problem: Some(problem),
+            kept,
+        }))
     }
 
     /// Saves a copy of the end of a log file before the file is truncated. Does nothing if only zeros follow `offset`.

@@ -252,6 +252,37 @@ fn a_torn_tail_before_another_log_file_is_accepted_if_no_transaction_is_missing(
     }
 }
 
+/// A power failure loses two sectors of zebu's last batch, including its flush mark. A Java server stops reading at the
+/// gap, and continues in a new file. The gap must not prevent zebu from starting, even after zebu has written more log
+/// files, and even if a snapshot hides the gap at first.
+#[test]
+fn a_gap_in_the_last_batch_is_removed_after_a_java_server_has_continued() {
+    for has_snapshot in [false, true] {
+        let bench = Bench::new();
+        let records: Vec<_> = (1..=20).map(|zxid| txn(zxid, 100)).collect();
+        let gap = log_bytes(&records[..4]).len();
+        bench.put_log(1..=20);
+        bench.change("log.1", |bytes| bytes[gap..gap.next_multiple_of(512)].fill(0));
+        bench.put("zebu.newest-log", b"log.1");
+        bench.put_log(5..=8);
+        if has_snapshot {
+            write_snapshot(&bench.open(), 6, 3, Sections::default());
+        }
+        let (_, recovered) = bench.recover().unwrap();
+        let cuts: Vec<_> = recovered
+            .cuts
+            .iter()
+            .map(|cut| (cut.path.clone(), cut.offset))
+            .collect();
+        assert_eq!(cuts, [(Bench::path("log.1"), gap as u64)]);
+        write_log(&bench.open(), 8, 9..=10);
+        if has_snapshot {
+            bench.remove("snapshot.6");
+        }
+        assert_eq!(bench.recover().unwrap().0.zxids(), Vec::from_iter(1..=10));
+    }
+}
+
 #[test]
 fn a_last_log_file_without_records_is_removed() {
     let header = log_bytes(&[]);
