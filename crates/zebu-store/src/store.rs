@@ -333,8 +333,8 @@ fn sync_parents(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
         };
         match disk.sync_dir(parent) {
             Ok(()) => {}
-            // A server without read permission for a directory cannot have created a file in it, so there is nothing to
-            // sync.
+            // Syncing a directory requires read permission. A directory that the server cannot read was almost
+            // certainly set up by an operator, so skip it instead of refusing to start.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
             Err(error) => return Err(StoreError::io("create", dir, error)),
         }
