@@ -156,8 +156,8 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 /// With the next two, a leader completed a membership change that left it ineligible to lead. With 36301081, a follower
 /// applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped server asked
 /// for the leader so rarely that it missed every one of a series of short epochs. With 54023535, the checks that assume
-/// no faults began while the leader was still shutting down. With the last, a torn log file that a Java server had left
-/// in place was later mistaken for damage.
+/// no faults began while the leader was still shutting down. With 57000643, a torn log file that a Java server had left
+/// in place was later mistaken for damage. With the last, the simulator tore a gap into a Java server's unsynced log.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [
@@ -174,6 +174,7 @@ fn seeds_that_failed_once_pass() {
         ("rough", 52_020_153),
         ("low-disks", 54_023_535),
         ("mixed", 57_000_643),
+        ("mixed", 57_026_651),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -81,7 +81,6 @@ impl World {
                 self.report.java_starts += 1;
             }
             _ => {
-                disk.set_tear(Tear::Sectors);
                 for (path, torn, cut) in private.torn.drain(..) {
                     if disk.contents(&path) == Some(cut) {
                         disk.damage(&path, |bytes| *bytes = torn);
@@ -113,6 +112,10 @@ impl World {
         let Some(process) = &server.process else {
             return Ok(());
         };
+        if !server.private.is_java {
+            // Recovery has synced whatever a Java server left unsynced, so power failures may leave gaps again.
+            server.disk.set_tear(Tear::Sectors);
+        }
         let own = Standing {
             last: process.tree().last_zxid(),
             state: fingerprint(process.tree()),
