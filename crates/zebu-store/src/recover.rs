@@ -1,8 +1,9 @@
 //! Recovers the state on disk: the newest undamaged snapshot, then every transaction after it.
 //!
-//! Recovery reads and verifies all files before it changes any of them. Then it truncates an incomplete record at the
-//! end of the log, and removes partial writes that a full disk left between complete records. Finally, it syncs every
-//! file it read, because after a process crash the data may still exist only in the page cache.
+//! Recovery reads and verifies the snapshot and the log after it before it changes any file. Then it truncates an
+//! incomplete write at the end of the log, or of the last file that zebu wrote before a Java server took over. It also
+//! removes partial writes that a full disk left between complete records. Finally, it syncs every file it read, because
+//! after a process crash the data may still exist only in the page cache.
 //!
 //! Based on `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. Zebu deviates where Java ZooKeeper would
 //! skip unreadable data, or would refuse to start even though nothing was lost.

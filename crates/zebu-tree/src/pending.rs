@@ -318,18 +318,13 @@ impl Pending {
                 (record, Some(before))
             }
             hash_table::Entry::Vacant(entry) => {
-                let path = path.into();
-                (
-                    entry
-                        .insert(Record {
-                            path,
-                            hash,
-                            zxid,
-                            state,
-                        })
-                        .into_mut(),
-                    None,
-                )
+                let record = Record {
+                    path: path.into(),
+                    hash,
+                    zxid,
+                    state,
+                };
+                (entry.insert(record).into_mut(), None)
             }
         };
         let path = record.path.clone();

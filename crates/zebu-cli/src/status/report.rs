@@ -201,7 +201,7 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server at `zxid` is behind the leader, as of when the leader was first queried.
+    /// Returns the lag of a server at `zxid`, in transactions, relative to the zxid that the leader first reported.
     /// Returns `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
