@@ -232,7 +232,7 @@ impl World {
         match parcel {
             Parcel::Hello => self.act(to, |member, machine| member.learner_connected(machine, id)),
             Parcel::Packet(packet) if is_to_leader => {
-                let mut said = Vec::new();
+                let mut said = Vec::with_capacity(1);
                 for packet in self.arrived_with(id, is_to_leader, packet) {
                     let message = decode_learners(packet.read());
                     let message = message.unwrap_or_else(|error| panic!("{packet:?} cannot be read: {error}"));
@@ -247,7 +247,7 @@ impl World {
                 self.act(to, |member, machine| member.learner_said(machine, id, &said))
             }
             Parcel::Packet(packet) => {
-                let mut said = Vec::new();
+                let mut said = Vec::with_capacity(1);
                 for packet in self.arrived_with(id, is_to_leader, packet) {
                     let message = decode_leaders(&packet.read());
                     let mut message = message.unwrap_or_else(|error| panic!("{packet:?} cannot be read: {error}"));
@@ -293,11 +293,16 @@ impl World {
     }
 
     /// Returns a packet along with any later ones that have already arrived on the same connection.
-    fn arrived_with(&mut self, id: LearnerId, is_to_leader: bool, first: Packet) -> Vec<Packet> {
-        let mut packets = vec![first];
+    fn arrived_with(
+        &mut self,
+        id: LearnerId,
+        is_to_leader: bool,
+        first: Packet,
+    ) -> impl Iterator<Item = Packet> + use<> {
+        let mut later = Vec::new();
         // Injected faults need packets to be handled one at a time.
         let may_join = self.plan.bug.is_none() && self.cut_after.is_none();
-        while may_join && packets.len() < JOINED_MAX {
+        while may_join && 1 + later.len() < JOINED_MAX {
             let is_next = self.queue.first().is_some_and(|(time, next)| {
                 time <= self.now
                     && matches!(next, Event::Deliver(other, direction, Parcel::Packet(_))
@@ -307,10 +312,10 @@ impl World {
                 break;
             }
             if let Some((_, _, Event::Deliver(_, _, Parcel::Packet(packet)))) = self.queue.pop() {
-                packets.push(packet);
+                later.push(packet);
             }
         }
-        packets
+        std::iter::once(first).chain(later)
     }
 
     // Closing and breaking connections.

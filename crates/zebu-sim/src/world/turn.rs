@@ -105,7 +105,7 @@ impl World {
         let machine = &mut process.machine;
         machine.enter(conditions);
         let done = act(&mut process.member, machine);
-        let (steps, busy_ms) = (std::mem::take(&mut machine.steps), machine.busy_ms);
+        let (mut steps, busy_ms) = (std::mem::take(&mut machine.steps), machine.busy_ms);
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
@@ -113,8 +113,14 @@ impl World {
         // case, or later messages would overtake those already waiting.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
-        for (ms, step) in steps {
+        for (ms, step) in steps.drain(..) {
             self.carry_out(side, ms, step)?;
+        }
+        // Reuse the memory in the next call.
+        if let Some(process) = self.process_of(side)
+            && process.machine.steps.is_empty()
+        {
+            process.machine.steps = steps;
         }
         self.tell_clients(side, busy_ms);
         match (done, stop) {
