@@ -157,7 +157,8 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 /// applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped server asked
 /// for the leader so rarely that it missed every one of a series of short epochs. With 54023535, the checks that assume
 /// no faults began while the leader was still shutting down. With 57000643, a torn log file that a Java server had left
-/// in place was later mistaken for damage. With the last, the simulator tore a gap into a Java server's unsynced log.
+/// in place was later mistaken for damage. With 57026651, the simulator tore a gap into a Java server's unsynced log.
+/// With the last, a wiped server led again because its former followers still named it as their leader.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [
@@ -175,6 +176,7 @@ fn seeds_that_failed_once_pass() {
         ("low-disks", 54_023_535),
         ("mixed", 57_000_643),
         ("mixed", 57_026_651),
+        ("flood", 58_003_052),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -29,7 +29,7 @@ pub struct Notification {
 
 /// Value that a server reports in place of its last zxid if it may have lost data. Other servers must not vote for such
 /// a server.
-const UNTRUSTED: Zxid = Zxid(-1);
+pub(crate) const UNTRUSTED: Zxid = Zxid(-1);
 
 /// Format version of the notifications that zebu sends.
 const VERSION: i32 = 2;
@@ -490,6 +490,11 @@ impl Election {
         if !self.members.is_known_voter(leader) {
             return None;
         }
+        // The sender may have chosen this server before it restarted. If this server has lost data since, it must not
+        // lead: followers that lack the same data could complete its quorum. Java ZooKeeper accepts such votes.
+        if leader == self.me && self.may_lack_history_of(&notification.vote) {
+            return None;
+        }
         let ballot = ballot(notification);
         let is_of_this_round = notification.round == self.round;
         let looking = self.looking.as_mut()?;
@@ -523,6 +528,12 @@ impl Election {
             return Some(self.join(ballot));
         }
         None
+    }
+
+    /// Returns whether this server may have less history than `vote` claims for it.
+    fn may_lack_history_of(&self, vote: &Vote) -> bool {
+        let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
+        self.standing.last_zxid == UNTRUSTED || own < (vote.peer_epoch, vote.zxid)
     }
 
     /// Returns whether a quorum agrees with `ballot` and the leader it names has reported that it is leading. The

@@ -265,6 +265,32 @@ fn a_wiped_voter_does_not_vote() {
     holds(plan(3), scenario, &[Bug::WipedVotes]);
 }
 
+/// A leader loses its disk and restarts before its followers notice, so they still name it as their leader. It must not
+/// lead again, because a follower without data would complete its quorum.
+#[test]
+fn a_wiped_leader_does_not_lead_its_former_followers() {
+    let scenario = |seed: u64, plan: Plan| {
+        let (follower, leader, newcomer) = (0, 1, 2);
+        for ms in 0..40 {
+            let mut ensemble = Ensemble::new(seed, plan);
+            ensemble.start(follower)?;
+            ensemble.start(leader)?;
+            assert_eq!(ensemble.leader()?, leader);
+            write(&mut ensemble, leader, 5)?;
+            ensemble.run_for(100)?;
+            // At some point within these milliseconds, the newcomer has chosen the leader but not yet connected to it.
+            ensemble.start(newcomer)?;
+            ensemble.run_for(ms)?;
+            ensemble.wipe(leader);
+            ensemble.start(leader)?;
+            ensemble.run_for(3000)?;
+            ensemble.recover()?;
+        }
+        Ok(())
+    };
+    holds(plan(3), scenario, &[]);
+}
+
 /// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader is refilling it, it must
 /// not help an earlier leader revive the proposals that the later epoch abandoned.
 #[test]

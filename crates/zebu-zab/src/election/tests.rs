@@ -312,6 +312,32 @@ fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second(
     }
 }
 
+/// Servers 2 and 3 still follow server 1, which has restarted.
+#[test]
+fn former_followers_make_a_server_lead_only_if_it_has_the_history_they_voted_for() {
+    let decision = |standing: Standing| {
+        let (mut election, mut out) = (
+            Election::new(Sid(1), members(), ElectionTimes::default(), standing),
+            Vec::new(),
+        );
+        election.look(standing, Millis(0), &mut out);
+        let follows = says(PeerState::Following, vote(1, 50), 1);
+        [2, 3]
+            .into_iter()
+            .find_map(|sid| election.receive(Sid(sid), &follows, Millis(1), &mut out))
+    };
+    let in_epoch = |epoch, last_zxid| Standing {
+        current_epoch: Epoch(epoch),
+        ..standing(last_zxid)
+    };
+    assert_eq!(decision(standing(50)), Some(Decision::Lead));
+    assert_eq!(decision(standing(60)), Some(Decision::Lead));
+    assert_eq!(decision(standing(40)), None, "restored from a backup");
+    assert_eq!(decision(in_epoch(0, 0)), None, "emptied");
+    assert_eq!(decision(in_epoch(0, UNTRUSTED.0)), None, "emptied, without a vote");
+    assert_eq!(decision(in_epoch(2, UNTRUSTED.0)), None, "partly refilled");
+}
+
 /// Server 3's disk is nearly full, so it votes for server 1, which has the same history.
 #[test]
 fn server_that_yields_votes_for_any_other_server_with_its_history() {

@@ -1,6 +1,7 @@
 //! Runs the election and enters the resulting role.
 
 use super::*;
+use crate::election::UNTRUSTED;
 
 impl Peer {
     /// Reports that the whole log, which ends with `last_zxid`, is durable and applied. The server then looks for a
@@ -24,7 +25,10 @@ impl Peer {
         self.own.current_epoch = self.own.current_epoch.max(last_zxid.epoch());
         self.role = Role::Looking(history);
         self.forget_unlogged(last_zxid, out);
-        if let Some(leader) = self.named.take() {
+        // A server that may have lost data never leads, even if the previous leader named it.
+        if let Some(leader) = self.named.take()
+            && (leader != self.config.sid || !self.is_untrusted)
+        {
             let standing = self.standing();
             return self.elect(now, out, |election, _, _| Some(election.follow_named(leader, standing)));
         }
@@ -46,7 +50,6 @@ impl Peer {
     }
 
     pub(super) const fn standing(&self) -> Standing {
-        const UNTRUSTED: Zxid = Zxid(-1);
         Standing {
             last_zxid: if self.is_untrusted {
                 UNTRUSTED
