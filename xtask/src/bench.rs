@@ -116,7 +116,7 @@ pub struct Options {
 pub struct Plan {
     /// How many times to run each workload against each server.
     pub speed_pairs: u32,
-    /// How many times to measure the start of each server with an empty data directory.
+    /// How many times to measure each server's startup time with an empty data directory.
     pub empty_start_pairs: u32,
     /// How many times to fill each server with a million znodes, and measure its memory use and startup time.
     pub life_pairs: u32,

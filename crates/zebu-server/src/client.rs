@@ -520,8 +520,8 @@ fn frame_bytes(bytes: &[u8]) -> usize {
         .map_or(0, |len| 4 + u32::from_be_bytes(*len) as usize)
 }
 
-/// Removes the handled bytes from the front. Frees most of the unused capacity too, because the limits count only the
-/// length of the remaining bytes.
+/// Removes the handled bytes from the front. Frees most of the unused capacity too, because the memory limits count
+/// a buffer's length, not its capacity.
 fn forget_front(kept: &mut Vec<u8>, used: usize) {
     kept.drain(..used);
     if kept.len() <= kept.capacity() / KEPT_SLACK {

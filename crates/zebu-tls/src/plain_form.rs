@@ -215,7 +215,7 @@ fn has_known_extensions(certificate: &X509Certificate<'_>) -> bool {
     extensions.all(|extension| !extension.critical || KNOWN.contains(&extension.oid))
 }
 
-/// Returns whether a certificate's extended key usage allows `role` and all its critical extensions are recognized.
+/// Returns whether a certificate has no unknown critical extensions, and its extended key usage allows `role`.
 fn permits(certificate: &X509Certificate<'_>, role: Role) -> bool {
     has_known_extensions(certificate)
         && certificate.extended_key_usage().is_ok_and(|purposes| {

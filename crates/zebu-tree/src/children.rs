@@ -244,8 +244,8 @@ impl Table {
         }
     }
 
-    /// Returns the index of the chain that is split to fill the new chain `place`: `place` with its highest set bit
-    /// cleared.
+    /// Returns the index of the chain that is split to fill the new chain at index `place`. The result is `place`
+    /// without its highest set bit.
     const fn folded(&self, place: usize) -> usize {
         place & !(1 << place.ilog2())
     }

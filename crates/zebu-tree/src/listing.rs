@@ -19,8 +19,8 @@ use crate::tree::NodeView;
 /// Target number of children per page. Larger pages would take longer to reread after a change; with smaller ones, a
 /// long list would need too many pages.
 const PAGE_CHILDREN: usize = 2048;
-/// Maximum number of slot groups in a page. Without this limit, a parent with few children in a large tree would have
-/// very large pages.
+/// Maximum number of slot groups in a page. If a parent's children are spread thinly over a large tree, a page would
+/// otherwise have to scan very many slots to find enough of them.
 const PAGE_GROUPS_MAX: usize = 64;
 /// Cost of reading one name, as a multiple of the cost of examining one slot.
 const NAME_COST: usize = 8;

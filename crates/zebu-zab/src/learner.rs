@@ -56,7 +56,7 @@ pub enum LearnerEffect {
 /// there.
 ///
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
-const NO_HISTORY: Zxid = Zxid(-1);
+pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
 
 /// How far a learner has progressed in joining its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -46,7 +46,7 @@ pub(super) fn safe_for_any_leader<'a>(
     }
 }
 
-/// Returns the body of a non-multi request, replacing its data if Java servers would be unable to read it.
+/// Returns the body of a non-multi request, with its data converted by [`readable_data`] where necessary.
 fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     let Some(text) = readable_data(&op) else {
         return Cow::Borrowed(body);

@@ -304,7 +304,7 @@ impl<C: Connection> Node<C> {
     }
 
     /// Ends the current role because this server has lost its leader. Closes all client connections without answering
-    /// their requests. Keeps the transactions in flight.
+    /// their requests. Transactions that are in flight are not discarded.
     pub fn end_role(&mut self, outputs: &mut impl Outputs<C>) -> Abandoned {
         let common = &mut self.common;
         let clients = core::mem::replace(&mut common.clients, Clients::new(common.config.tick_ms));

@@ -30,7 +30,7 @@ use crate::links::transport::Transport;
 use crate::listeners::canonical;
 use crate::shared::Shared;
 
-/// Maximum number of open connections, many times the size of an ensemble.
+/// Maximum number of open connections. It is far higher than the number of servers in any ensemble.
 const CONNECTIONS_MAX: usize = 1024;
 /// Maximum number of connections whose learner has not identified itself yet. At the limit, each new connection evicts
 /// the oldest. That one is unlikely to be from a learner, since learners identify themselves immediately.

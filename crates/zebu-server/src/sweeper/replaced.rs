@@ -68,7 +68,7 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Subtracts the memory freed since the last measurement as clients read their replies or connections closed.
+    /// Lowers the recorded sizes for connections that have sent their replies or closed since the last measurement.
     /// Otherwise, the server would keep closing connections until the next measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();

@@ -291,6 +291,57 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
+/// A wiped server has forgotten its promise to a candidate that saved a high epoch and then failed. If its promise
+/// counted, the next leader could begin a lower epoch, and would lose the following election to that candidate.
+#[test]
+fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
+    let scenario = |seed: u64, plan: Plan| {
+        for ms in (20..80).step_by(10) {
+            let (witness, wiped, follower, leader, candidate) = (0, 1, 2, 3, 4);
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            (0..5).for_each(|index| ensemble.crash(index, false));
+            // The candidate fails twice before its followers have its history, each time in a higher epoch.
+            ensemble.start(witness)?;
+            ensemble.start(wiped)?;
+            for ms in [ms / 2, ms] {
+                ensemble.start(candidate)?;
+                until_elected(&mut ensemble, candidate)?;
+                ensemble.run_for(ms)?;
+                ensemble.crash(candidate, false);
+                ensemble.run_for(100)?;
+            }
+            ensemble.wipe(wiped);
+            [follower, leader]
+                .into_iter()
+                .try_for_each(|index| ensemble.start(index))?;
+            // The only server that remembers the candidate votes for the leader, but cannot connect to it.
+            until_elected(&mut ensemble, leader)?;
+            ensemble.block(witness, leader);
+            ensemble.start(wiped)?;
+            ensemble.run_for(1000)?;
+            ensemble.write(leader)?;
+            ensemble.run_for(100)?;
+            ensemble.crash(leader, false);
+            ensemble.start(candidate)?;
+            ensemble.run_for(3000)?;
+            ensemble.recover()?;
+        }
+        Ok(())
+    };
+    holds(plan(5), scenario, &[]);
+}
+
+/// Runs until a server has won an election, for at most five seconds.
+fn until_elected(ensemble: &mut Ensemble, index: usize) -> Result<(), Violation> {
+    for _ in 0..5000 {
+        if ensemble.is_elected(index) {
+            break;
+        }
+        ensemble.run_for(1)?;
+    }
+    Ok(())
+}
+
 /// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader is refilling it, it must
 /// not help an earlier leader revive the proposals that the later epoch abandoned.
 #[test]
@@ -311,13 +362,10 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.unblock();
             (0..3).try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);
-            // The old leader votes for the new one, but never reaches it.
-            for _ in 0..5000 {
-                if !ensemble.is_elected(new) {
-                    ensemble.run_for(1)?;
-                }
-            }
-            ensemble.block(old, new);
+            // The old leader votes for the new one. With some seeds, it promises the epoch but never receives the history.
+            until_elected(&mut ensemble, new)?;
+            ensemble.run_for(20 + seed % 10 * 5)?;
+            ensemble.block(new, old);
             ensemble.run_for(400)?;
             ensemble.crash(new, false);
             ensemble.run_for(10_000)?;

@@ -10,7 +10,7 @@ use zebu_proto::Zxid;
 /// would not notice at startup if the file were missing.
 #[derive(Debug, Default)]
 pub struct LogRolls {
-    /// The last transaction of each snapshot that is still ahead of the log.
+    /// The last zxid of each snapshot, kept until the log has rolled over after that zxid.
     after: Vec<Zxid>,
 }
 

@@ -495,7 +495,7 @@ impl Life<'_, '_> {
                 }
             }
             // Without a Stat, check only that the node exists and has the required version. The next read shows whether
-            // the set is consistent.
+            // this `setData` is consistent with the rest of the history.
             None => {
                 self.appear(event, "set while it is not there");
                 self.meet(event, asked);

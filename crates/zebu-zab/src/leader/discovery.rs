@@ -2,6 +2,7 @@
 
 use super::reconfiguration::RETIRED;
 use super::*;
+use crate::learner::NO_HISTORY;
 
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
@@ -170,7 +171,7 @@ impl Leader {
         let (is_observer, sid) = (learner.is_observer, learner.sid);
         learner.stage = Stage::Promised {
             last_zxid,
-            is_promise: current_epoch.is_some(),
+            is_promise: current_epoch.is_some() && last_zxid != NO_HISTORY,
         };
         let is_voter = !is_observer && sid.is_some_and(|sid| self.members.is_voter(sid));
         if let Some(current_epoch) = current_epoch {

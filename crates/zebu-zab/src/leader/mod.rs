@@ -105,8 +105,10 @@ enum Stage {
     /// The learner has accepted the epoch and is waiting for the leader to synchronize it.
     Promised {
         last_zxid: Zxid,
-        /// Whether this acceptance counts towards a quorum. `false` if the learner had already accepted the epoch,
-        /// because it may have promised that epoch to another leader.
+        /// Whether this acceptance counts towards a quorum. `false` if the learner may have promised this epoch or a
+        /// later one to another leader: it had already accepted this epoch, or it has lost its data.
+        ///
+        /// Source: `Leader.waitForEpochAck`.
         is_promise: bool,
     },
     /// The leader is sending the history.

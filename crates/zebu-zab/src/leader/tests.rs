@@ -176,6 +176,21 @@ fn resigns(effects: &[Output]) -> bool {
     matches!(effects.last(), Some(RoleOutput::Ended(_)))
 }
 
+/// Server 2 has lost its disk, and with it the record of the epochs that it promised to other leaders.
+#[test]
+fn the_promise_of_an_emptied_voter_does_not_count() {
+    let mut bench = Bench::new();
+    bench.connect(TWO, &follower(2, 0));
+    bench.accepted();
+    assert_eq!(bench.hear(TWO, &promise(Zxid(-1), Some(Epoch(0)))), vec![]);
+    bench.connect(THREE, &follower(3, 1));
+    assert_eq!(
+        bench.hear(THREE, &promise(LAST, Some(Epoch(1)))),
+        vec![Effect(LeaderEffect::SaveCurrentEpoch(Epoch(2)))]
+    );
+    assert!(bench.current().contains(&Effect(LeaderEffect::SendSnapshot(TWO))));
+}
+
 #[test]
 fn an_epoch_begins_when_a_quorum_has_promised_and_has_the_history() {
     let mut bench = Bench::new();

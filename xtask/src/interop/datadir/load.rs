@@ -55,7 +55,7 @@ pub(super) struct Kept {
 #[derive(Debug, Default)]
 pub(super) struct Load {
     hop: u64,
-    /// Sessions that must exist on every later server.
+    /// Sessions that must still exist when other servers take over the data directory.
     pub(super) kept: Vec<Kept>,
     /// Sessions that were closed or have expired. They must not exist on any later server.
     pub(super) over: BTreeSet<i64>,

@@ -553,7 +553,7 @@ pub(super) fn good(seed: u64, steps: u32) -> Vec<Record> {
 pub(super) fn lossy(seed: u64, steps: u32, lost: u64) -> Vec<Record> {
     let mut world = World::new(seed, lost);
     let mut clients: Vec<Client> = (0..=CLIENTS).map(|id| Client::new(id, &mut world)).collect();
-    // Create these nodes first, while no replies are lost.
+    // Create these nodes before replies start being dropped.
     for path in [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN, KEYS[0], KEYS[1]] {
         let value = clients[0].value();
         let create = Request::Create {
