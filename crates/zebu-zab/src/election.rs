@@ -539,7 +539,7 @@ impl Election {
     /// Returns whether a quorum agrees with `ballot` and the leader it names has reported that it is leading. The
     /// second condition rules out a failed leader.
     ///
-    /// As in Java ZooKeeper, a quorum of the committed configuration is enough. An uncommitted configuration may have
+    /// A quorum of the committed configuration is enough. An uncommitted configuration may have
     /// been lost together with its leader. This is safe, because the leader itself needs a quorum of every
     /// configuration.
     ///

@@ -116,11 +116,11 @@ impl<B> LearnerMessage<B> {
         let kind = PacketType::from_i32(packet.kind);
         Ok(match kind {
             Some(PacketType::FollowerInfo) => Self::FollowerInfo {
-                accepted_epoch: epoch_of(&packet, "zxid of FOLLOWERINFO")?,
+                accepted_epoch: accepted_epoch(&packet, "zxid of FOLLOWERINFO")?,
                 info: LearnerInfo::decode(packet.data_reader("data of FOLLOWERINFO")?.rest())?,
             },
             Some(PacketType::ObserverInfo) => Self::ObserverInfo {
-                accepted_epoch: epoch_of(&packet, "zxid of OBSERVERINFO")?,
+                accepted_epoch: accepted_epoch(&packet, "zxid of OBSERVERINFO")?,
                 info: LearnerInfo::decode(packet.data_reader("data of OBSERVERINFO")?.rest())?,
             },
             Some(PacketType::AckEpoch) => Self::AckEpoch {
@@ -252,6 +252,18 @@ pub(super) fn epoch_of(packet: &QuorumPacket<'_>, field: &'static str) -> Result
     Ok(packet.zxid.epoch())
 }
 
+/// Returns the epoch that a learner has accepted. A Java server that starts without data and with
+/// `zookeeper.db.autocreate=false` reports epoch -1, which means that it has accepted none.
+///
+/// Source: `QuorumPeer.loadDataBase`.
+fn accepted_epoch(packet: &QuorumPacket<'_>, field: &'static str) -> Result<Epoch, DecodeError> {
+    const NO_EPOCH: Zxid = Zxid(-1 << 32);
+    match packet.zxid {
+        NO_EPOCH => Ok(Epoch(0)),
+        _ => epoch_of(packet, field),
+    }
+}
+
 fn current_epoch(mut reader: Reader<'_>) -> Result<Option<Epoch>, DecodeError> {
     let start = reader.clone();
     let epoch = reader.int("epoch of ACKEPOCH")?;
@@ -330,6 +342,15 @@ mod tests {
                 Ok(message) => assert_eq!(message.packet_type(), kind),
                 Err(error) => assert_eq!(error.kind, DecodeErrorKind::Unknown(kind.code())),
             }
+        }
+    }
+
+    #[test]
+    fn an_emptied_java_server_has_accepted_epoch_zero() {
+        for kind in [PacketType::FollowerInfo, PacketType::ObserverInfo] {
+            let emptied = packet(kind, -1 << 32, Some(&[0; 20])).unwrap();
+            assert_eq!(emptied, packet(kind, 0, Some(&[0; 20])).unwrap());
+            assert!(packet(kind, -2 << 32, Some(&[0; 20])).is_err());
         }
     }
 
