@@ -257,8 +257,9 @@ def container_removal(s):
     w.add_watch(p, 1)
     w.exists(p + "/c", True)
     w.get_children(p, True)
-    c.delete(p + "/c/kid")
     c.delete(p + "/plain/kid")
+    # This must be the last write, because the server may remove the container at any moment after it.
+    c.delete(p + "/c/kid")
     wait_deleted(c, p + "/c")
     w.ping()
     c.get_children2(p)
