@@ -11,6 +11,7 @@ use core::cmp::Ordering;
 use zebu_proto::quorum::PeerState;
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+use crate::history::NO_HISTORY;
 use crate::members::Members;
 use crate::vote::{Ballot, NO_PROPOSAL, Vote};
 
@@ -26,10 +27,6 @@ pub struct Notification {
     /// The sender's notification format version. Servers using version 0 do not update the epoch in their votes.
     pub version: i32,
 }
-
-/// Value that a server reports in place of its last zxid if it may have lost data. Other servers must not vote for such
-/// a server.
-pub(crate) const UNTRUSTED: Zxid = Zxid(-1);
 
 /// Format version of the notifications that zebu sends.
 const VERSION: i32 = 2;
@@ -343,7 +340,7 @@ impl Election {
             return Some(self.decide());
         }
         if looking.repeat_at <= now {
-            let longest = if self.standing.is_observer || self.standing.last_zxid == UNTRUSTED {
+            let longest = if self.standing.is_observer || self.standing.last_zxid == NO_HISTORY {
                 self.times.repeat_ms_max.min(BYSTANDER_REPEAT_MS_MAX)
             } else {
                 self.times.repeat_ms_max
@@ -436,7 +433,7 @@ impl Election {
         now: Millis,
         out: &mut Vec<Outgoing>,
     ) -> Option<Decision> {
-        if notification.vote.zxid == UNTRUSTED || self.standing.last_zxid == UNTRUSTED {
+        if notification.vote.zxid == NO_HISTORY || self.standing.last_zxid == NO_HISTORY {
             return None;
         }
         if !self.members.is_known_voter(notification.vote.leader) {
@@ -510,7 +507,7 @@ impl Election {
         // epoch may belong to a leader that failed before it was established. The next leader announces an earlier
         // epoch until it is established, and may need this server for a quorum.
         let own_epoch = match self.standing.last_zxid {
-            UNTRUSTED => 0,
+            NO_HISTORY => 0,
             last => i64::from(last.epoch().0),
         };
         let is_older = ballot.is_versioned && leader != self.me && ballot.vote.peer_epoch < own_epoch;
@@ -533,15 +530,14 @@ impl Election {
     /// Returns whether this server may have less history than `vote` claims for it.
     fn may_lack_history_of(&self, vote: &Vote) -> bool {
         let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
-        self.standing.last_zxid == UNTRUSTED || own < (vote.peer_epoch, vote.zxid)
+        self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)
     }
 
     /// Returns whether a quorum agrees with `ballot` and the leader it names has reported that it is leading. The
     /// second condition rules out a failed leader.
     ///
-    /// A quorum of the committed configuration is enough. An uncommitted configuration may have
-    /// been lost together with its leader. This is safe, because the leader itself needs a quorum of every
-    /// configuration.
+    /// A quorum of the committed configuration is enough. An uncommitted configuration may have been lost together with
+    /// its leader. This is safe, because the leader itself needs a quorum of every configuration.
     ///
     /// Source: `FastLeaderElection.checkLeader`.
     fn is_elected(&self, votes: &BTreeMap<Sid, Ballot>, ballot: &Ballot) -> bool {
@@ -577,7 +573,7 @@ impl Election {
     fn count(&mut self, now: Millis) -> Option<Decision> {
         // A server that may have lost its data must not vote. Otherwise, it could elect itself whenever its own vote is
         // a quorum.
-        if self.standing.last_zxid == UNTRUSTED {
+        if self.standing.last_zxid == NO_HISTORY {
             return None;
         }
         let round = self.round;

@@ -8,6 +8,13 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::Zxid;
 
+/// Value that a server reports as its last zxid if its history cannot be trusted. Nobody votes for such a server, its
+/// promise does not count, and every leader sends it the whole tree. Zxid 0 would not work, because the leader's
+/// history in memory may begin there.
+///
+/// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
+pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
+
 /// A serialized transaction. Proposals, the log and relayed packets share these bytes, so a transaction is serialized
 /// only once.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+use crate::history::NO_HISTORY;
 use crate::history::{Proposal, RecentHistory, follows};
 use crate::leader::{OwnHistory, Times};
 use crate::role_output::RoleOutput;
@@ -50,13 +51,6 @@ pub enum LearnerEffect {
     /// This server is now synchronized with an established leader. Start serving clients.
     Serve(Epoch),
 }
-
-/// Value that a learner reports as its last zxid to request the whole tree. Every leader replies with SNAP, because
-/// this zxid is lower than any in its history. Zxid 0 would not work, because the leader's history in memory may begin
-/// there.
-///
-/// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
-pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
 
 /// How far a learner has progressed in joining its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::collections::BinaryHeap;
 use super::Event;
 
 /// An event's time, serial number and slot, from the most to the least significant bits. One integer is compared without
-/// branches, which makes the heap much faster than it is with a tuple.
+/// branches, which is faster than comparing a tuple.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
@@ -31,8 +31,8 @@ impl Key {
 
 /// Future events, ordered by time. Events in the same millisecond are ordered by serial number.
 ///
-/// The heap holds only each event's [`Key`]. Moving whole events around in the heap would cost
-/// more than the comparisons.
+/// The heap holds only each event's [`Key`]. Moving whole events around in the heap would cost more than the
+/// comparisons.
 #[derive(Default)]
 pub(super) struct Queue {
     order: BinaryHeap<Reverse<Key>>,

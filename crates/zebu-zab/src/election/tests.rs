@@ -298,7 +298,7 @@ fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second(
         is_observer: true,
         ..standing(50)
     };
-    for (sid, standing) in [(7, observer), (1, standing(UNTRUSTED.0))] {
+    for (sid, standing) in [(7, observer), (1, standing(NO_HISTORY.0))] {
         let mut election = Election::new(Sid(sid), members(), ElectionTimes::default(), standing);
         election.look(standing, Millis(0), &mut Vec::new());
         let mut at = Millis(0);
@@ -334,8 +334,8 @@ fn former_followers_make_a_server_lead_only_if_it_has_the_history_they_voted_for
     assert_eq!(decision(standing(60)), Some(Decision::Lead));
     assert_eq!(decision(standing(40)), None, "restored from a backup");
     assert_eq!(decision(in_epoch(0, 0)), None, "emptied");
-    assert_eq!(decision(in_epoch(0, UNTRUSTED.0)), None, "emptied, without a vote");
-    assert_eq!(decision(in_epoch(2, UNTRUSTED.0)), None, "partly refilled");
+    assert_eq!(decision(in_epoch(0, NO_HISTORY.0)), None, "emptied, without a vote");
+    assert_eq!(decision(in_epoch(2, NO_HISTORY.0)), None, "partly refilled");
 }
 
 /// Server 3's disk is nearly full, so it votes for server 1, which has the same history.

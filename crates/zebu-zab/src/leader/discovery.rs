@@ -2,7 +2,7 @@
 
 use super::reconfiguration::RETIRED;
 use super::*;
-use crate::learner::NO_HISTORY;
+use crate::history::NO_HISTORY;
 
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());

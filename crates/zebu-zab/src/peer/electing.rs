@@ -1,7 +1,7 @@
 //! Runs the election and enters the resulting role.
 
 use super::*;
-use crate::election::UNTRUSTED;
+use crate::history::NO_HISTORY;
 
 impl Peer {
     /// Reports that the whole log, which ends with `last_zxid`, is durable and applied. The server then looks for a
@@ -52,7 +52,7 @@ impl Peer {
     pub(super) const fn standing(&self) -> Standing {
         Standing {
             last_zxid: if self.is_untrusted {
-                UNTRUSTED
+                NO_HISTORY
             } else {
                 self.own.last_zxid
             },
