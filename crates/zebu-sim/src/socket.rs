@@ -1,6 +1,7 @@
 //! The server side of client connections, and the output sent on them.
 
 use std::cell::{Cell, RefCell, RefMut};
+use std::collections::VecDeque;
 use std::ops::DerefMut;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -78,7 +79,7 @@ pub(crate) enum Told {
 /// A server's output to all its clients, in order.
 #[derive(Default)]
 pub(crate) struct Outbox {
-    told: Vec<(ConnId, Option<Epoch>, Told)>,
+    told: VecDeque<(ConnId, Option<Epoch>, Told)>,
     pub(crate) now: Millis,
     /// The epoch in which the server is serving clients.
     pub(crate) epoch: Option<Epoch>,
@@ -95,7 +96,7 @@ impl Outbox {
     }
 
     fn tell(&mut self, conn: ConnId, told: Told) {
-        self.told.push((conn, self.epoch, told));
+        self.told.push_back((conn, self.epoch, told));
     }
 
     /// Closes a connection. Output that was already sent on it is still delivered.
@@ -103,9 +104,9 @@ impl Outbox {
         self.tell(conn, Told::Closed);
     }
 
-    /// Removes and returns the output. Each item includes the epoch in which the server sent it.
-    pub(crate) fn take(&mut self) -> Vec<(ConnId, Option<Epoch>, Told)> {
-        std::mem::take(&mut self.told)
+    /// Removes and returns the oldest output, with the epoch in which the server sent it.
+    pub(crate) fn pop(&mut self) -> Option<(ConnId, Option<Epoch>, Told)> {
+        self.told.pop_front()
     }
 
     /// Sends frames on a connection.

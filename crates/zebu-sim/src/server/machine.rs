@@ -563,7 +563,7 @@ impl Outside for Machine {
     fn notify(&mut self, to: Sid, notification: &Notification<'_>) {
         let mut bytes = Vec::with_capacity(NOTIFICATION_BYTES);
         notification.encode(&mut bytes);
-        self.step(Step::Notify(to, bytes));
+        self.step(Step::Notify(to, bytes.into()));
     }
 
     fn open_port(&mut self, port: LearnerPort) {

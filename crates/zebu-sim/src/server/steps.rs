@@ -1,6 +1,7 @@
 //! Actions of a simulated server that affect other servers, its clients or the checker.
 
 use std::fmt;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_member::Route;
@@ -42,7 +43,7 @@ impl fmt::Debug for Packet {
 #[derive(Debug)]
 pub(crate) enum Step {
     // Messages to other servers.
-    Notify(Sid, Vec<u8>),
+    Notify(Sid, Rc<[u8]>),
     ToLearner(LearnerId, Packet),
     /// Starts sending a tree.
     Tree(LearnerId),

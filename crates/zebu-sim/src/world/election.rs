@@ -17,7 +17,7 @@ impl World {
         }
     }
 
-    pub(super) fn send_notification(&mut self, from: usize, ms: u64, to: Sid, notification: Vec<u8>) {
+    pub(super) fn send_notification(&mut self, from: usize, ms: u64, to: Sid, notification: Rc<[u8]>) {
         let Some(to) = self.index_of(to) else { return };
         self.links.entry((from, to)).or_insert((None, false)).0 = Some(notification.clone());
         let mut delay = self.delay();

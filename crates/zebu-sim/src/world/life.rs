@@ -181,7 +181,7 @@ impl World {
         }
         let generation = server.generation;
         server.generation += 1;
-        self.wakes.remove(&index);
+        server.wake_at = None;
         let side = Side {
             server: index,
             generation,

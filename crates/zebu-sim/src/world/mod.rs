@@ -67,6 +67,8 @@ struct Server {
     /// Generation of the current process. Events from a lower generation were meant for an earlier process and are
     /// ignored.
     generation: u64,
+    /// When the process's next wake-up is due.
+    wake_at: Option<u64>,
     paused_until: u64,
     /// The process is busy until this time.
     busy_until: u64,
@@ -99,6 +101,7 @@ impl Server {
             process: None,
             leader_link: None,
             generation: 0,
+            wake_at: None,
             paused_until: 0,
             busy_until: 0,
             stalled_until: 0,
@@ -115,7 +118,7 @@ impl Server {
 }
 
 /// The last election notification from one server to another, and whether the two servers are connected.
-type ElectionLink = (Option<Vec<u8>>, bool);
+type ElectionLink = (Option<Rc<[u8]>>, bool);
 
 /// Identifies one particular process of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,7 +134,7 @@ enum Event {
     Notify {
         from: usize,
         to: usize,
-        notification: Vec<u8>,
+        notification: Rc<[u8]>,
     },
     Unreachable {
         at: usize,
@@ -178,7 +181,7 @@ pub(crate) struct World {
     plan: Plan,
     now: u64,
     serial: u64,
-    queue: Queue,
+    queue: Queue<Event>,
     servers: Vec<Server>,
     /// The newest configuration that has taken effect.
     config: Arc<QuorumConfig>,
@@ -194,8 +197,6 @@ pub(crate) struct World {
     /// For each sender and receiver: the last election notification, which is resent on a new connection, and whether
     /// the two servers are connected.
     links: BTreeMap<(usize, usize), ElectionLink>,
-    /// When each server's next wake-up is due.
-    wakes: BTreeMap<usize, u64>,
     clients: Vec<Client>,
     /// Client connections.
     lines: BTreeMap<ConnId, Line>,
@@ -255,7 +256,7 @@ impl World {
             plan,
             now: 1000,
             serial: 0,
-            queue: Queue::default(),
+            queue: Queue::new(),
             servers,
             config,
             configs: BTreeSet::new(),
@@ -263,7 +264,6 @@ impl World {
             conns: BTreeMap::new(),
             blocked: BTreeSet::new(),
             links: BTreeMap::new(),
-            wakes: BTreeMap::new(),
             clients: Vec::new(),
             lines: BTreeMap::new(),
             started_at: BTreeSet::new(),
@@ -521,9 +521,7 @@ impl World {
         match event {
             Event::Start(server) => self.start(server),
             Event::Wake(side) => {
-                if self.wakes.get(&side.server).is_some_and(|at| *at <= self.now) {
-                    self.wakes.remove(&side.server);
-                }
+                self.servers[side.server].wake_at.take_if(|at| *at <= self.now);
                 self.turn(side)
             }
             Event::Flush(side) => self.flush(side),

@@ -1,9 +1,10 @@
 //! The queue of future events.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, VecDeque};
 
-use super::Event;
+/// Number of milliseconds that have a lane: one for each bit of [`Queue::occupied`].
+const LANES: u64 = u64::BITS as u64;
 
 /// An event's time, serial number and slot, from the most to the least significant bits. One integer is compared without
 /// branches, which is faster than comparing a tuple.
@@ -31,45 +32,118 @@ impl Key {
 
 /// Future events, ordered by time. Events in the same millisecond are ordered by serial number.
 ///
-/// The heap holds only each event's [`Key`]. Moving whole events around in the heap would cost more than the
-/// comparisons.
-#[derive(Default)]
-pub(super) struct Queue {
-    order: BinaryHeap<Reverse<Key>>,
-    slots: Vec<Option<Event>>,
+/// Most events are due within a few milliseconds and are added in the order of their serial numbers. These need no
+/// sorting: each of the next [`LANES`] milliseconds has a first-in, first-out lane. All other events go into a heap.
+/// Lanes and heap hold only keys, because events are large.
+pub(super) struct Queue<E> {
+    /// Lane `time % LANES` holds the keys for `time`, which is in `earliest..earliest + LANES`.
+    lanes: [VecDeque<Key>; u64::BITS as usize],
+    /// Bit `n` is set if lane `n` is not empty.
+    occupied: u64,
+    /// The latest time of any event that was removed. No lane holds an earlier event.
+    earliest: u64,
+    heap: BinaryHeap<Reverse<Key>>,
+    slots: Vec<Option<E>>,
     free: Vec<usize>,
 }
 
-impl Queue {
+impl<E> Queue<E> {
+    pub(super) fn new() -> Self {
+        Self {
+            lanes: std::array::from_fn(|_| VecDeque::new()),
+            occupied: 0,
+            earliest: 0,
+            heap: BinaryHeap::new(),
+            slots: Vec::new(),
+            free: Vec::new(),
+        }
+    }
+
     /// Adds an event. Each serial number must be unique.
-    pub(super) fn insert(&mut self, time: u64, serial: u64, event: Event) {
-        let slot = match self.free.pop() {
-            Some(slot) => {
-                self.slots[slot] = Some(event);
-                slot
-            }
-            None => {
-                self.slots.push(Some(event));
-                self.slots.len() - 1
-            }
-        };
-        self.order.push(Reverse(Key::new(time, serial, slot)));
+    #[inline]
+    pub(super) fn insert(&mut self, time: u64, serial: u64, event: E) {
+        let slot = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(None);
+            self.slots.len() - 1
+        });
+        self.slots[slot] = Some(event);
+        let (key, lane) = (Key::new(time, serial, slot), (time % LANES) as usize);
+        let is_soon = time.wrapping_sub(self.earliest) < LANES;
+        if is_soon && self.lanes[lane].back().is_none_or(|last| *last < key) {
+            self.lanes[lane].push_back(key);
+            self.occupied |= 1 << lane;
+        } else {
+            self.heap.push(Reverse(key));
+        }
     }
 
     /// Removes the first event. Returns its time, its serial number and the event.
-    pub(super) fn pop(&mut self) -> Option<(u64, u64, Event)> {
-        let (time, serial, slot) = self.order.pop()?.0.parts();
+    #[inline]
+    pub(super) fn pop(&mut self) -> Option<(u64, u64, E)> {
+        let (key, lane) = self.first_key()?;
+        if let Some(lane) = lane {
+            self.lanes[lane].pop_front();
+            self.occupied &= !(u64::from(self.lanes[lane].is_empty()) << lane);
+        } else {
+            self.heap.pop();
+        }
+        let (time, serial, slot) = key.parts();
+        self.earliest = self.earliest.max(time);
         self.free.push(slot);
         Some((time, serial, self.slots[slot].take()?))
     }
 
     /// Returns the first event and its time.
-    pub(super) fn first(&self) -> Option<(u64, &Event)> {
-        let (time, _, slot) = self.order.peek()?.0.parts();
+    pub(super) fn first(&self) -> Option<(u64, &E)> {
+        let (time, _, slot) = self.first_key()?.0.parts();
         Some((time, self.slots[slot].as_ref()?))
     }
 
-    pub(super) fn clear(&mut self) {
-        *self = Self::default();
+    /// Returns the smallest key, and its lane unless it is in the heap.
+    #[inline]
+    fn first_key(&self) -> Option<(Key, Option<usize>)> {
+        let start = (self.earliest % LANES) as u32;
+        let lane = ((start + self.occupied.rotate_right(start).trailing_zeros()) % u64::BITS) as usize;
+        match (self.lanes[lane].front(), self.heap.peek()) {
+            (Some(soon), Some(Reverse(other))) if other < soon => Some((*other, None)),
+            (Some(soon), _) => Some((*soon, Some(lane))),
+            (None, other) => other.map(|Reverse(key)| (*key, None)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::Random;
+
+    #[test]
+    fn events_leave_in_the_order_of_time_and_serial_number() {
+        for seed in 0..20 {
+            let mut random = Random::new(seed);
+            let (mut queue, mut model) = (Queue::new(), BTreeSet::new());
+            let mut now = 1000;
+            for serial in 0..2000 {
+                let delay_max = [4, 2 * LANES, 1000][usize::from(random.once_in(4)) + usize::from(random.once_in(4))];
+                let time = now + random.below(delay_max) - u64::from(random.once_in(20));
+                queue.insert(time, serial, serial);
+                model.insert((time, serial));
+                while random.once_in(2) {
+                    let first = model.pop_first();
+                    assert_eq!(queue.first().map(|(time, event)| (time, *event)), first);
+                    assert_eq!(queue.pop(), first.map(|(time, serial)| (time, serial, serial)));
+                    let Some((time, serial)) = first else { break };
+                    now = now.max(time);
+                    // The event of a paused server is added again with its old serial number.
+                    if random.once_in(5) {
+                        let later = now + random.below(2 * LANES);
+                        queue.insert(later, serial, serial);
+                        model.insert((later, serial));
+                    }
+                }
+            }
+        }
     }
 }

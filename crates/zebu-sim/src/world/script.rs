@@ -19,7 +19,7 @@ pub struct Ensemble {
     /// Maps each server's index to the client that connects only to that server.
     clients: BTreeMap<usize, usize>,
     /// Recorded notifications to deliver a second time: sender, receiver and content.
-    doubled: Vec<(usize, usize, Vec<u8>)>,
+    doubled: Vec<(usize, usize, Rc<[u8]>)>,
 }
 
 /// A client's request in a scenario. No two writes have the same data.
@@ -92,7 +92,7 @@ impl Ensemble {
     pub fn new(seed: u64, plan: Plan) -> Self {
         let plan = Plan { clients: 0, ..plan };
         let mut world = World::new(seed, plan);
-        world.queue.clear();
+        world.queue = Queue::new();
         world.is_healed = true;
         Self {
             world,

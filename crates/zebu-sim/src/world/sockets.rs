@@ -66,8 +66,7 @@ impl World {
 
     /// Sends a server's output to its clients after a delay of `ms` milliseconds.
     pub(super) fn tell_clients(&mut self, side: Side, ms: u64) {
-        let Some(process) = self.process_of(side) else { return };
-        for (conn, epoch, told) in process.machine.outbox.take() {
+        while let Some((conn, epoch, told)) = self.process_of(side).and_then(|process| process.machine.outbox.pop()) {
             let Some(line) = self.lines.get_mut(&conn).filter(|line| line.is_open) else {
                 continue;
             };

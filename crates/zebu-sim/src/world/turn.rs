@@ -160,12 +160,9 @@ impl World {
         let at = deadline
             .saturating_sub(self.servers[index].clock_ahead)
             .max(self.now + 1);
-        if self
-            .wakes
-            .get(&index)
-            .is_none_or(|before| *before > at || *before <= self.now)
-        {
-            self.wakes.insert(index, at);
+        let wake_at = &mut self.servers[index].wake_at;
+        if wake_at.is_none_or(|before| before > at || before <= self.now) {
+            *wake_at = Some(at);
             self.at(at - self.now, Event::Wake(side));
         }
         Ok(())
