@@ -31,6 +31,7 @@ use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
 use crate::interop::log_file;
+use crate::runner::side_by_side;
 pub(crate) use dump::copy_folder;
 use dump::{Dump, FAST_START, Loader};
 use load::{Lists, Load, SUPER_DIGEST};
@@ -150,24 +151,7 @@ const LANES: usize = 2;
 /// When the program that loads data directories cannot be built.
 pub fn run(context: &Context) -> Result<Tally> {
     let loader = Loader::build(context)?;
-    let next = AtomicU64::new(0);
-    let lane = || {
-        let mut tally = Tally::default();
-        loop {
-            let number = usize::try_from(next.fetch_add(1, Ordering::Relaxed)).unwrap_or(usize::MAX);
-            let Some(chain) = CHAINS.get(number) else {
-                return tally;
-            };
-            tally = tally.plus(judge(context, &loader, chain));
-        }
-    };
-    let tallies = thread::scope(|scope| {
-        let lanes: Vec<_> = (0..LANES).map(|_| scope.spawn(lane)).collect();
-        lanes
-            .into_iter()
-            .map(|lane| lane.join().map_err(|_| anyhow!("a chain's thread panicked")))
-            .collect::<Result<Vec<Tally>>>()
-    })?;
+    let tallies = side_by_side(LANES, CHAINS, |_, chain| judge(context, &loader, chain));
     Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
 }
 
@@ -221,6 +205,8 @@ struct Hop {
     first: Dump,
     /// The tree that a client read just before the server was stopped; `None` if it was killed.
     last: Option<Dump>,
+    /// The log file whose last transaction was torn. A newer log may exist that has no transaction yet.
+    torn: Option<PathBuf>,
     /// A copy of the data directory as the server left it.
     left: PathBuf,
     /// Sessions that the directory must contain, with their timeouts.
@@ -359,10 +345,12 @@ fn hop(
         // Check only zebu's exit status: a JVM that is stopped by SIGTERM exits with code 143.
         ensure!(product != Z || status.success(), "stopped with {status}");
     }
+    let mut torn = None;
     if end == Tear {
         let log = if dir.join("log").exists() { "log" } else { "data" };
-        let last = log_file::last(&dir.join(log).join("version-2"))?;
-        last.context("the log is empty")?.tear()?;
+        let last = log_file::last(&dir.join(log).join("version-2"))?.context("the log is empty")?;
+        last.tear()?;
+        torn = Some(last.file);
     }
     let left = dir.join("left").join(name);
     copy_folder(&dir.join("data"), &left.join("data"))?;
@@ -375,6 +363,7 @@ fn hop(
         end,
         first,
         last,
+        torn,
         left,
         alive: load
             .kept
@@ -414,8 +403,9 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
     let wrong = new.iter().find(|(name, said)| {
         // Ignore files that a killed server may have left incomplete: the newest log, and snapshots written by Java
         // servers. Zebu's incomplete snapshots have a different name.
-        let torn = hop.end != Stop && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
-        said.as_str() != "read" && !torn
+        let is_cut = hop.end != Stop && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
+        let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));
+        said.as_str() != "read" && !is_cut && !is_torn
     });
     wrong.map(|(name, said)| format!("{name}: {said}"))
 }
