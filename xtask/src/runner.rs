@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::panic::resume_unwind;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -40,42 +41,62 @@ const SIDE_BY_SIDE: usize = 3;
 /// When the selection names an unknown step. Every other error is reported as a failed step.
 pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     let chosen = choose(&selection.only)?;
-    let total = chosen.len() + usize::from(!selection.skip_install);
-    let screen = Screen::new();
-    let mut reports = Vec::new();
-    if !selection.skip_install {
-        let needs: BTreeSet<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
-        let progress = Progress::start(1, total, "install", "what the steps need from outside");
-        reports.push(run_one(workspace, "install", &progress, |context| {
-            install::install(context, &needs)
-        }));
-    }
-    for group in groups(&chosen) {
-        let before = reports.len();
-        let printing = match group {
-            [_] => Printing::AtOnce,
-            _ => Printing::AtTheEnd,
-        };
-        let run = |index: usize, step: &&Step| {
-            let position = before + index + 1;
-            let progress = Progress::start_on(&screen, printing, position, total, step.name, step.what);
-            run_one(workspace, step.name, &progress, |context| {
-                if let Some(missing) = install::missing(context.workspace(), step.needs) {
-                    bail!("not run, because this is missing: {missing}");
-                }
-                (step.run)(context)
+    let installations = usize::from(!selection.skip_install);
+    let (screen, total) = (Screen::new(), installations + chosen.len());
+    let installation = LazyLock::new(|| {
+        (!selection.skip_install).then(|| {
+            let needs: BTreeSet<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
+            let what = "what the steps need from outside";
+            let progress = Progress::start_on(&screen, Printing::AtOnce, 1, total, "install", what);
+            run_one(workspace, "install", &progress, |context| {
+                install::install(context, &needs)
             })
-        };
-        // Low-priority steps get their own thread, so that they do not take up a regular step's slot.
-        let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
-        let parts = [(0, &group[..spare]), (spare, &group[spare..])];
-        let done = side_by_side(parts.len(), &parts, |_, (first, steps)| {
-            side_by_side(SIDE_BY_SIDE, steps, |index, step| run(first + index, step))
-        });
-        reports.extend(done.into_iter().flatten());
-    }
+        })
+    });
+    let mut reports = Vec::new();
+    thread::scope(|scope| {
+        // The installation mostly waits for downloads, so steps that need nothing from it go ahead.
+        scope.spawn(|| LazyLock::force(&installation));
+        for group in groups(&chosen) {
+            if group.iter().any(|step| !step.needs.is_empty()) {
+                LazyLock::force(&installation);
+            }
+            reports.extend(run_group(
+                workspace,
+                &screen,
+                group,
+                installations + reports.len(),
+                total,
+            ));
+        }
+    });
+    reports.splice(..0, installation.clone());
     println!("\n{}{}", report::failures(&reports), report::table(&reports).trim_end());
     Ok(reports.iter().all(StepReport::passed))
+}
+
+/// Runs the steps of a group concurrently. Of `total` steps, `before` precede the group.
+fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
+    let printing = match group {
+        [_] => Printing::AtOnce,
+        _ => Printing::AtTheEnd,
+    };
+    let run = |index: usize, step: &&Step| {
+        let progress = Progress::start_on(screen, printing, before + index + 1, total, step.name, step.what);
+        run_one(workspace, step.name, &progress, |context| {
+            if let Some(missing) = install::missing(context.workspace(), step.needs) {
+                bail!("not run, because this is missing: {missing}");
+            }
+            (step.run)(context)
+        })
+    };
+    // Low-priority steps get their own thread, so that they do not take up a regular step's slot.
+    let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
+    let parts = [(0, &group[..spare]), (spare, &group[spare..])];
+    let done = side_by_side(parts.len(), &parts, |_, (first, steps)| {
+        side_by_side(SIDE_BY_SIDE, steps, |index, step| run(first + index, step))
+    });
+    done.into_iter().flatten().collect()
 }
 
 /// Divides the selected steps into groups that each run concurrently. A low-priority step is grouped only with its

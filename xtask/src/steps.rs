@@ -1,7 +1,7 @@
 //! The list of everything that `cargo xtask test` runs, in order.
 //!
-//! To add a step, write its function (for interop: `interop/<suite>.rs`) and add an entry here. Steps are ordered by
-//! cost: those that fail fast come first. Steps that can share the machine run side by side if they are next to each
+//! To add a step, write its function (for interop: `interop/<suite>.rs`) and add an entry here. The builds come
+//! first, then the steps that fail fast. Steps that can share the machine run side by side if they are next to each
 //! other in the list.
 
 use std::process::Command;
@@ -42,25 +42,25 @@ pub enum Machine {
 /// All steps, in the order they run.
 pub const STEPS: &[Step] = &[
     Step {
-        name: "format",
-        what: "the sources are formatted by rustfmt",
-        needs: &[Need::Rustfmt],
-        machine: Machine::Alone("takes a second"),
-        run: |context| cargo(context, &["fmt", "--all", "--check"]),
-    },
-    Step {
         name: "release",
         what: "the release build of zebu",
         needs: &[],
         machine: Machine::Spare("the tests of the crates leave the cores idle for minutes"),
-        run: |context| cargo_in_spare_time(context, &["build", "--release", "--locked", "--package", "zebu-cli"]),
+        run: |context| cargo_in_spare_time(context, "build --release --locked --package zebu-cli"),
     },
     Step {
         name: "unit",
         what: "every crate's own tests, and the tidy checks of the workspace",
         needs: &[],
         machine: Machine::Alone("the compiler and the tests keep all cores busy"),
-        run: |context| cargo_test(context, &["test", "--workspace", "--locked", "--no-fail-fast"]),
+        run: |context| cargo_test(context, "test --workspace --locked --no-fail-fast"),
+    },
+    Step {
+        name: "format",
+        what: "the sources are formatted by rustfmt",
+        needs: &[Need::Rustfmt],
+        machine: Machine::Alone("takes a second"),
+        run: |context| cargo(context, "fmt --all --check"),
     },
     Step {
         name: "servers",
@@ -205,20 +205,7 @@ pub const STEPS: &[Step] = &[
         what: "clippy finds nothing in any target",
         needs: &[Need::Clippy],
         machine: Machine::Spare("the last steps mostly wait"),
-        run: |context| {
-            cargo_in_spare_time(
-                context,
-                &[
-                    "clippy",
-                    "--workspace",
-                    "--all-targets",
-                    "--locked",
-                    "--",
-                    "-D",
-                    "warnings",
-                ],
-            )
-        },
+        run: |context| cargo_in_spare_time(context, "clippy --workspace --all-targets --locked -- -D warnings"),
     },
     Step {
         name: "java-clients",
@@ -250,21 +237,25 @@ pub const STEPS: &[Step] = &[
     },
 ];
 
-/// Runs cargo with `arguments`. Success counts as one passed check.
-fn cargo(context: &Context, arguments: &[&str]) -> Result<Tally> {
-    context.run(Command::new(env!("CARGO")).args(arguments))?;
+/// Runs cargo with `arguments`, which are separated by spaces. Success counts as one passed check.
+fn cargo(context: &Context, arguments: &str) -> Result<Tally> {
+    context.run(Command::new(env!("CARGO")).args(arguments.split(' ')))?;
     Ok(Tally::ONE_PASSED)
 }
 
 /// Like [`cargo`], but at the lowest priority, so that other steps are not slowed down.
-fn cargo_in_spare_time(context: &Context, arguments: &[&str]) -> Result<Tally> {
-    context.run(Command::new("nice").args(["-n", "19", env!("CARGO")]).args(arguments))?;
+fn cargo_in_spare_time(context: &Context, arguments: &str) -> Result<Tally> {
+    context.run(
+        Command::new("nice")
+            .args(["-n", "19", env!("CARGO")])
+            .args(arguments.split(' ')),
+    )?;
     Ok(Tally::ONE_PASSED)
 }
 
 /// Runs `cargo test` and adds up the results that its test programs report.
-fn cargo_test(context: &Context, arguments: &[&str]) -> Result<Tally> {
-    let (success, output) = context.run_for_result(Command::new(env!("CARGO")).args(arguments))?;
+fn cargo_test(context: &Context, arguments: &str) -> Result<Tally> {
+    let (success, output) = context.run_for_result(Command::new(env!("CARGO")).args(arguments.split(' ')))?;
     let (tally, ignored) = count_tests(&output);
     if ignored > 0 {
         bail!("{ignored} tests are marked as ignored: a test runs or is taken out");

@@ -15,11 +15,11 @@ mod drivers;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::thread;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 
 use crate::context::{Context, Tally};
+use crate::runner::side_by_side;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
 
@@ -47,7 +47,11 @@ pub fn run(context: &Context) -> Result<Tally> {
     let drivers = drivers::build_all(context)?;
     let folder = context.workspace().logs().join("differential");
     let products: Vec<Product> = REFERENCES.into_iter().map(Product::Java).chain([SUBJECT]).collect();
-    let mut answers = ask_all(context, &drivers, &products, &folder)?;
+    // The products are tested in parallel, because the drivers spend most of their time waiting.
+    let answers = side_by_side(products.len(), &products, |_, product| {
+        ask(context, &drivers, *product, &folder)
+    });
+    let mut answers = answers.into_iter().collect::<Result<Vec<_>>>()?;
     let subject = answers.pop().context("no answers")?;
     let mut tally = Tally::default();
     for (version, reference) in REFERENCES.into_iter().zip(&answers) {
@@ -60,21 +64,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Runs all drivers against each product. The products are tested in parallel, because the drivers spend most of their
-/// time waiting.
-fn ask_all(context: &Context, drivers: &[Driver], products: &[Product], folder: &Path) -> Result<Vec<Answers>> {
-    thread::scope(|scope| {
-        let threads: Vec<_> = products
-            .iter()
-            .map(|&product| scope.spawn(move || ask(context, drivers, product, folder)))
-            .collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().map_err(|_| anyhow!("a driver's thread panicked"))?)
-            .collect()
-    })
-}
-
+/// Runs all drivers against one product.
 fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -> Result<Answers> {
     let folder = folder.join(product.name());
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;

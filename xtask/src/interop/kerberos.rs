@@ -32,14 +32,9 @@ pub fn run(context: &Context) -> Result<Tally> {
     kdc.export(CLIENT, "client.keytab")?;
     kdc.log_in(CLIENT, "client.keytab", "cache")?;
     let classes = compile(context)?;
-    context.run(Command::new(env!("CARGO")).args([
-        "build",
-        "--quiet",
-        "--package",
-        "zebu-sasl",
-        "--example",
-        "who_am_i",
-    ]))?;
+    // `--workspace` selects the same features as the step `unit`, so no library is compiled again.
+    let build = ["build", "--quiet", "--workspace", "--example", "who_am_i"];
+    context.run(Command::new(env!("CARGO")).args(build))?;
     let mut tally = Tally::default();
     for product in PRODUCTS {
         let suite = Suite {
