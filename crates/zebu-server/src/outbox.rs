@@ -130,7 +130,7 @@ pub(crate) enum Flushed {
 
 /// Maximum number of bytes written to one socket before other connections get a turn. Otherwise, a fast client reading
 /// a long child list would monopolize the thread until the list is complete.
-const WRITTEN_AT_ONCE_MAX: usize = 1 << 20;
+const WRITTEN_AT_ONCE_MAX: usize = 256 << 10;
 
 /// A reply longer than this counts toward the memory limits immediately. Shorter replies are counted in batches,
 /// because all threads contend for a single counter.

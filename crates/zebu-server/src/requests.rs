@@ -358,8 +358,11 @@ impl Turn<'_> {
                 Some(path) => {
                     let generation = self.shared.replica.tree_generation();
                     let list = self.shared.long_lists.get(path, generation, self.now);
-                    let mut listing = list.listing.lock();
-                    if !replica.read_long_list(watches, &reader, xid, op, body, &mut listing, &mut queue.rope) {
+                    // If another thread is reading the same list, serve this thread's other connections meanwhile.
+                    let is_answered = list.listing.try_lock().is_some_and(|mut listing| {
+                        replica.read_long_list(watches, &reader, xid, op, body, &mut listing, &mut queue.rope)
+                    });
+                    if !is_answered {
                         gives_way = true;
                         break;
                     }

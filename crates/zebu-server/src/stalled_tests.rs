@@ -7,6 +7,8 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
+use zebu_proto::Millis;
+
 use crate::events::NodeEvent;
 use crate::{Config, ExitCode, Fatal, Server};
 
@@ -335,6 +337,33 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
         reply.body.len()
     });
     assert_eq!(lens.skip(1).collect::<Vec<_>>(), [4, 4 + 4 * (4 + 10_001), 4]);
+}
+
+/// A thread that waited for the list would keep the applied state locked, and could not serve its other connections.
+#[test]
+fn clients_are_served_while_another_thread_reads_a_long_list() {
+    const CHILDREN: u32 = 8200;
+    let running = start(|_| {});
+    let mut client = Client::new(running.address, 30_000);
+    client.create("/long", b"", 0);
+    for hundred in 0..CHILDREN / 100 {
+        for number in 0..100 {
+            client.send(op::CREATE, &create(&format!("/long/{hundred}-{number}"), b"", 0));
+        }
+        assert!((0..100).all(|_| client.reply().unwrap().err == 0));
+    }
+    let shared = &running.server.shared;
+    let generation = shared.replica.tree_generation();
+    // The time is far in the future, so that the list is not removed as unused before the first request.
+    let list = shared.long_lists.get("/long".to_owned(), generation, Millis(u64::MAX));
+    let reading = list.listing.lock();
+    let mut lister = Client::new(running.address, 30_000);
+    lister.send(op::GET_CHILDREN, &watch("/long"));
+    for _ in 0..20 {
+        assert_eq!(client.call(op::SET_DATA, &set_data("/", b"x")).err, 0);
+    }
+    drop(reading);
+    assert!(lister.reply().unwrap().body.starts_with(&CHILDREN.to_be_bytes()));
 }
 
 #[test]
