@@ -9,6 +9,14 @@ const fn commit_of(zxid: Zxid, new_leader: Option<Sid>) -> LeaderMessage<Bytes> 
     }
 }
 
+fn inform_of(proposal: &Proposal, new_leader: Option<Sid>) -> LeaderMessage<Bytes> {
+    let Proposal { zxid, txn } = proposal.clone();
+    match new_leader {
+        None => LeaderMessage::Inform { zxid, txn },
+        Some(leader) => LeaderMessage::InformAndActivate { zxid, leader, txn },
+    }
+}
+
 impl Leader {
     /// Handles a message from a learner.
     pub(crate) fn receive(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis, out: &mut Effects) {
@@ -117,6 +125,7 @@ impl Leader {
             self.last_committed = zxid;
             let new_leader = self.committed_reconfig(zxid, out);
             let holds_back = !self.commits_early();
+            let (first, learners) = (out.len(), self.learners.len());
             for (id, learner) in &mut self.learners {
                 if !learner.is_forwarding() {
                     continue;
@@ -125,17 +134,15 @@ impl Leader {
                     learner.activations.extend(new_leader.map(|leader| (zxid, leader)));
                     continue;
                 }
-                let txn = || proposal.txn.clone();
-                let message = match (learner.is_observer, new_leader) {
-                    (true, None) => LeaderMessage::Inform { zxid, txn: txn() },
-                    (true, Some(leader)) => LeaderMessage::InformAndActivate {
-                        zxid,
-                        leader,
-                        txn: txn(),
-                    },
-                    (false, new_leader) => commit_of(zxid, new_leader),
-                };
-                out.push(LeaderEffect::Send(*id, message).into());
+                if !learner.is_observer {
+                    out.push(LeaderEffect::Send(*id, commit_of(zxid, new_leader)).into());
+                } else if let [.., RoleOutput::Effect(LeaderEffect::SendToEach(observers, _))] = &mut out[first..] {
+                    observers.push(*id);
+                } else {
+                    let mut observers = Vec::with_capacity(learners);
+                    observers.push(*id);
+                    out.push(LeaderEffect::SendToEach(observers, inform_of(&proposal, new_leader)).into());
+                }
             }
             self.history.push(proposal);
             out.push(LeaderEffect::Commit(zxid).into());
