@@ -300,12 +300,20 @@ impl Life {
         let said = match expected {
             Expected::Serve(words) => {
                 self.start()?;
-                let log = self.server_log();
-                ensure!(log.contains(words), "the server does not say {words:?}:\n{log}");
-                log.lines()
-                    .rfind(|line| line.contains(words))
-                    .unwrap_or_default()
-                    .to_owned()
+                // A server can answer its first client before it has logged that it serves clients.
+                let process = self.server.as_mut().context("no server runs")?.process();
+                let log = process.log().to_owned();
+                let said = || {
+                    Some(
+                        process::tail(&log, 15)
+                            .lines()
+                            .rfind(|line| line.contains(words))?
+                            .to_owned(),
+                    )
+                };
+                let waited = process.wait_until(END_WITHIN, || said().is_some());
+                waited.with_context(|| format!("the server does not say {words:?}"))?;
+                said().unwrap_or_default()
             }
             Expected::Refuse(words) => {
                 let mut server = Server::launch(&self.workspace, Product::Zebu, self.dir.path(), &self.config)?;
