@@ -342,7 +342,7 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
 /// A thread that waited for the list would keep the applied state locked, and could not serve its other connections.
 #[test]
 fn clients_are_served_while_another_thread_reads_a_long_list() {
-    const CHILDREN: u32 = 8200;
+    const CHILDREN: u32 = (zebu_tree::LONG_LIST + 1).next_multiple_of(100);
     let running = start(|_| {});
     let mut client = Client::new(running.address, 30_000);
     client.create("/long", b"", 0);

@@ -13,8 +13,7 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
-use crate::history::NO_HISTORY;
-use crate::history::{Proposal, RecentHistory, follows};
+use crate::history::{NO_HISTORY, Proposal, RecentHistory, follows};
 use crate::leader::{OwnHistory, Times};
 use crate::role_output::RoleOutput;
 
