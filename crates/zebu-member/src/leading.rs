@@ -294,11 +294,7 @@ impl<O: Outside> Member<O> {
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }
             LeaderEffect::Send(id, message) => out.send_to_learner(id, &message),
-            LeaderEffect::SendToEach(ids, message) => {
-                for id in ids {
-                    out.send_to_learner(id, &message);
-                }
-            }
+            LeaderEffect::SendToEach(ids, message) => out.broadcast(&ids, &message),
             LeaderEffect::SendSnapshot(id) => {
                 // Apply all committed transactions first, so that the tree that is sent to the learner contains them.
                 self.commit(out)?;

@@ -123,6 +123,13 @@ pub trait Outside {
     /// Sends a message to a learner.
     fn send_to_learner(&mut self, id: LearnerId, message: &LeaderMessage<Bytes>);
 
+    /// Sends a committed transaction to several observers, whose ids are in ascending order.
+    fn broadcast(&mut self, ids: &[LearnerId], message: &LeaderMessage<Bytes>) {
+        for id in ids {
+            self.send_to_learner(*id, message);
+        }
+    }
+
     /// Sends a learner a SNAP message and the currently applied tree. Later messages to this learner follow the tree.
     fn send_tree(&mut self, id: LearnerId);
 

@@ -56,9 +56,8 @@ impl Driver for EnsembleDriver {
     }
 
     fn deadline(&self) -> Millis {
-        let deadline = self.member.deadline();
-        let journal = self.outside.journal.deadline();
-        journal.map_or(deadline, |journal| journal.min(deadline))
+        let (deadline, turns) = (self.timers_deadline(), self.outside.links.learners.deadline());
+        turns.map_or(deadline, |turns| turns.min(deadline))
     }
 
     fn begin(&mut self) -> Result<(), Stopped> {
@@ -88,10 +87,13 @@ impl Driver for EnsembleDriver {
     }
 
     fn turn(&mut self) -> Result<(), Stopped> {
-        let due = self.deadline();
+        let due = self.timers_deadline();
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
-        if due <= shared.clock.mono() {
+        let now = shared.clock.mono();
+        // This comes last because no client waits for it.
+        self.outside.links.learners.take_turns(now);
+        if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
             publish(&self.member, &mut self.outside);
         }
@@ -120,6 +122,13 @@ impl Driver for EnsembleDriver {
 }
 
 impl EnsembleDriver {
+    /// Returns when the next timer of the member or the journal expires.
+    fn timers_deadline(&self) -> Millis {
+        let deadline = self.member.deadline();
+        let journal = self.outside.journal.deadline();
+        journal.map_or(deadline, |journal| journal.min(deadline))
+    }
+
     fn handle_peer(&mut self, event: PeerEvent) -> Result<(), Stopped> {
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
@@ -138,7 +147,7 @@ impl EnsembleDriver {
                     .iter()
                     .any(|message| matches!(message, LearnerMessage::Request { .. }))
                 {
-                    out.links.learners.note_request(id);
+                    out.links.learners.note_request(id, out.host.replies.now);
                 }
                 member.learner_said(out, id, &said)?;
                 drop(unhandled);
@@ -525,6 +534,10 @@ impl Outside for ServerOutside {
         self.links.learners.send(id, message);
     }
 
+    fn broadcast(&mut self, ids: &[LearnerId], message: &LeaderMessage<Bytes>) {
+        self.links.learners.send_to_each(ids, message);
+    }
+
     fn send_tree(&mut self, id: LearnerId) {
         let in_flight = self.links.learners.begin_sync(id, SyncKind::Snapshot) as u64;
         let stats = &self.shared().stats.ensemble;
@@ -574,7 +587,7 @@ impl Outside for ServerOutside {
         }
         // Only a follower that serves observers has both a leader and learners.
         let relaying_since = (self.links.leader.is_some() && self.links.learners.has_informs()).then(Instant::now);
-        self.links.learners.flush();
+        self.links.learners.flush(self.host.replies.now);
         if let Some(since) = relaying_since {
             let relay_us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
             self.shared().stats.ensemble.relay_us.add(relay_us, 1);

@@ -1,10 +1,11 @@
 //! The learners connected to this server, and the packets sent to them.
 
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use zebu_proto::Millis;
 use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
 
@@ -25,13 +26,11 @@ const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
-/// Interval between turns when passive observers take turns receiving data, which they do if there are more than
-/// [`OBSERVERS_SENT_AT_ONCE`] observers. Together they then cost at most 2,000 writes per second, and never hold up the
-/// peers thread for long. An observer is passive if none of its clients is writing, so taking turns never delays a
-/// reply.
-const TURN_INTERVAL: Duration = Duration::from_micros(500);
-/// An observer counts as passive once it has forwarded no requests for this long.
-const PASSIVE_AFTER: Duration = Duration::from_secs(1);
+/// An observer counts as passive once it has forwarded no requests for this long. If there are more than
+/// [`OBSERVERS_SENT_AT_ONCE`] observers, the passive ones take turns: see [`Learners::take_turns`].
+const PASSIVE_AFTER_MS: u64 = 1000;
+/// Maximum number of turns in one step of the node thread. An idle server wakes up once for this many turns.
+const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
 #[derive(Default)]
@@ -40,8 +39,10 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// Time of the latest turn assigned to a passive observer.
-    last_turn: Option<Instant>,
+    /// The passive observer that had the latest turn, and the time of that turn.
+    last_turn: Option<(LearnerId, Millis)>,
+    /// Whether a passive observer may be waiting for its turn.
+    has_turns: bool,
 }
 
 /// Packet streams shared between learners: one for followers and one for observers. A learner usually receives every
@@ -63,9 +64,7 @@ struct Learner {
     is_observer: bool,
     news: News,
     /// When the learner last forwarded a client request.
-    forwarded_at: Option<Instant>,
-    /// When this passive observer is due to receive its transactions, or when it last received them.
-    turn: Option<Instant>,
+    forwarded_at: Option<Millis>,
     /// The synchronization method in use; `None` unless the learner is being synchronized.
     sync: Option<SyncKind>,
 }
@@ -83,17 +82,55 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
+    /// Only transactions that an earlier flush has left for a passive observer's turn.
+    Deferred,
     /// Only transactions for an observer. These are not urgent, because observers are never part of a quorum.
     Informs,
     Other,
 }
 
 impl Broadcasts {
-    /// Seals the shared streams so that all their packets are readable, then queues `section` on the link.
+    /// Queues a packet for `learners`. Transactions and commits go into a shared stream.
+    fn send<'l>(&mut self, learners: impl IntoIterator<Item = &'l mut Learner>, message: &LeaderMessage<Bytes>) {
+        let (zxid, is_inform) = match message {
+            LeaderMessage::Proposal { zxid, .. }
+            | LeaderMessage::Commit { zxid }
+            | LeaderMessage::CommitAndActivate { zxid, .. } => (*zxid, false),
+            LeaderMessage::Inform { zxid, .. } | LeaderMessage::InformAndActivate { zxid, .. } => (*zxid, true),
+            LeaderMessage::LeaderInfo { .. }
+            | LeaderMessage::Diff { .. }
+            | LeaderMessage::Trunc { .. }
+            | LeaderMessage::Snap { .. }
+            | LeaderMessage::NewLeader { .. }
+            | LeaderMessage::UpToDate
+            | LeaderMessage::Ping { .. }
+            | LeaderMessage::Revalidate { .. }
+            | LeaderMessage::Sync => {
+                return learners.into_iter().for_each(|learner| learner.send_own(self, message));
+            }
+        };
+        self.stream(is_inform).append(message, zxid);
+        let news = if is_inform { News::Informs } else { News::Other };
+        for learner in learners {
+            learner.is_observer = is_inform;
+            learner.news = learner.news.max(news);
+            let before = self.stream(is_inform).add_last_to(&mut learner.section);
+            self.hand_over(&learner.link, before);
+        }
+    }
+
+    const fn stream(&mut self, for_observers: bool) -> &mut Broadcast {
+        match for_observers {
+            true => &mut self.informs,
+            false => &mut self.proposals,
+        }
+    }
+
+    /// Makes the packets of `section` readable, and queues them on the link.
     fn hand_over(&mut self, link: &Link, section: Option<Section>) {
         if let Some(section) = section {
-            self.proposals.seal();
-            self.informs.seal();
+            self.proposals.seal_for(&section);
+            self.informs.seal_for(&section);
             link.send_shared(section);
         }
     }
@@ -107,7 +144,6 @@ impl Learners {
             is_observer: false,
             news: News::Nothing,
             forwarded_at: None,
-            turn: None,
             sync: None,
         };
         self.links.insert(id, learner);
@@ -149,45 +185,30 @@ impl Learners {
     }
 
     /// Records that a learner has forwarded a client request, so that it receives the result without delay.
-    pub(super) fn note_request(&mut self, id: LearnerId) {
+    pub(super) fn note_request(&mut self, id: LearnerId, now: Millis) {
         if let Some(learner) = self.links.get_mut(&id) {
-            learner.forwarded_at = Some(Instant::now());
+            learner.forwarded_at = Some(now);
             self.last_requester = Some(id);
         }
     }
 
     /// Queues a packet until the next flush.
     pub(super) fn send(&mut self, id: LearnerId, message: &LeaderMessage<Bytes>) {
-        let Some(learner) = self.links.get_mut(&id) else { return };
-        let broadcasts = &mut self.broadcasts;
-        let (broadcast, zxid, news) = match message {
-            LeaderMessage::Proposal { zxid, .. }
-            | LeaderMessage::Commit { zxid }
-            | LeaderMessage::CommitAndActivate { zxid, .. } => (&mut broadcasts.proposals, zxid, News::Other),
-            LeaderMessage::Inform { zxid, .. } | LeaderMessage::InformAndActivate { zxid, .. } => {
-                (&mut broadcasts.informs, zxid, News::Informs)
-            }
-            LeaderMessage::LeaderInfo { .. }
-            | LeaderMessage::Diff { .. }
-            | LeaderMessage::Trunc { .. }
-            | LeaderMessage::Snap { .. }
-            | LeaderMessage::NewLeader { .. }
-            | LeaderMessage::UpToDate
-            | LeaderMessage::Ping { .. }
-            | LeaderMessage::Revalidate { .. }
-            | LeaderMessage::Sync => {
-                broadcasts.hand_over(&learner.link, learner.section.take());
-                learner.news = News::Other;
-                if !learner.link.send(|out| message.encode(out)) {
-                    learner.abandon();
-                }
-                return;
-            }
-        };
-        learner.is_observer = news == News::Informs;
-        learner.news = learner.news.max(news);
-        let before = broadcast.append(message, *zxid, &mut learner.section);
-        broadcasts.hand_over(&learner.link, before);
+        if let Some(learner) = self.links.get_mut(&id) {
+            self.broadcasts.send([learner], message);
+        }
+    }
+
+    /// Queues a packet for several learners until the next flush. `ids` must be in ascending order.
+    pub(super) fn send_to_each(&mut self, ids: &[LearnerId], message: &LeaderMessage<Bytes>) {
+        // One pass over both lists is several times faster than looking up each learner.
+        debug_assert!(ids.is_sorted());
+        let mut links = self.links.iter_mut().peekable();
+        let learners = ids.iter().filter_map(|id| {
+            while links.next_if(|(other, _)| *other < id).is_some() {}
+            links.next_if(|(other, _)| *other == id).map(|(_, learner)| learner)
+        });
+        self.broadcasts.send(learners, message);
     }
 
     /// Queues a tree until the next flush. Packets that are queued afterwards are sent after the tree.
@@ -208,34 +229,37 @@ impl Learners {
         Some(learner.link.clone())
     }
 
-    /// Returns whether the next flush will send committed transactions to observers.
+    /// Returns whether transactions have been queued for observers since the last flush.
     pub(super) fn has_informs(&self) -> bool {
         self.links.values().any(|learner| learner.news == News::Informs)
     }
 
     /// Sends the queued packets to the learners, but writes no more than each socket accepts without blocking.
-    pub(super) fn flush(&mut self) {
+    /// Transactions for passive observers may have to wait for [`Learners::take_turns`].
+    pub(super) fn flush(&mut self, now: Millis) {
         // Serve the last requester first. Its client is probably waiting, and each write delays the next one.
         if let Some(learner) = self.last_requester.and_then(|id| self.links.get_mut(&id))
             && learner.news == News::Other
         {
-            learner.take_news(&mut self.broadcasts);
-            learner.link.flush();
+            learner.flush(&mut self.broadcasts);
         }
         let observers = self.links.values().filter(|learner| learner.is_observer).count();
-        let crowded_at = (observers > OBSERVERS_SENT_AT_ONCE).then(Instant::now);
         let mut informed = 0;
         for learner in self.links.values_mut() {
-            match (learner.take_news(&mut self.broadcasts), crowded_at) {
-                (News::Nothing, _) => {}
-                (News::Other, _) => learner.link.flush(),
-                (News::Informs, Some(now)) if learner.is_passive(now) => {
-                    learner.flush_in_turn(&mut self.last_turn, now)
+            match learner.news {
+                News::Nothing | News::Deferred => {}
+                News::Other => learner.flush(&mut self.broadcasts),
+                News::Informs if observers > OBSERVERS_SENT_AT_ONCE && learner.is_passive(now) => {
+                    learner.news = News::Deferred;
+                    self.has_turns = true;
                 }
-                (News::Informs, _) if informed >= OBSERVERS_SENT_AT_ONCE => learner.link.flush_later(),
-                (News::Informs, _) => {
+                News::Informs if informed >= OBSERVERS_SENT_AT_ONCE => {
+                    learner.hand_over(&mut self.broadcasts);
+                    learner.link.flush_later();
+                }
+                News::Informs => {
                     informed += 1;
-                    learner.link.flush();
+                    learner.flush(&mut self.broadcasts);
                 }
             }
         }
@@ -243,10 +267,36 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
+    /// Sends passive observers their transactions, one observer for each millisecond since the last turn. However many
+    /// they are, they then cost at most 1,000 writes per second. None of their clients is writing, so no reply waits.
+    pub(super) fn take_turns(&mut self, now: Millis) {
+        let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
+        let mut turns = due.min(TURNS_AT_ONCE);
+        while self.has_turns && turns > 0 {
+            let after = self.last_turn.map_or(Bound::Unbounded, |(id, _)| Bound::Excluded(id));
+            let mut round = self.links.range((after, Bound::Unbounded)).chain(&self.links);
+            let next = round.find_map(|(id, learner)| (learner.news == News::Deferred).then_some(*id));
+            self.has_turns = next.is_some();
+            if let Some(id) = next
+                && let Some(learner) = self.links.get_mut(&id)
+            {
+                // A link that is still busy with earlier packets needs no write, so it does not use up a turn.
+                turns -= u64::from(!learner.link.is_sending());
+                learner.flush(&mut self.broadcasts);
+                self.last_turn = Some((id, now));
+            }
+        }
+    }
+
+    /// Returns when [`Learners::take_turns`] must be called at the latest.
+    pub(super) fn deadline(&self) -> Option<Millis> {
+        let last = self.last_turn.map_or(Millis(0), |(_, at)| at);
+        self.has_turns.then(|| last.plus(TURNS_AT_ONCE))
+    }
+
     /// Closes connections, largest backlog first, until the shared packets use at most `bytes_max` bytes of memory.
     fn close_slowest(&mut self, is_observer: bool, bytes_max: usize) {
-        let Broadcasts { proposals, informs } = &self.broadcasts;
-        let broadcast = if is_observer { informs } else { proposals };
+        let broadcast = self.broadcasts.stream(is_observer);
         while broadcast.held() > bytes_max {
             let learners = self.links.values().filter(|learner| learner.is_observer == is_observer);
             let slowest = learners.max_by_key(|learner| learner.link.waiting_bytes());
@@ -259,34 +309,37 @@ impl Learners {
 
     /// Sends the remaining packets to each learner and closes its connection, within a time limit: see [`Link::close`].
     pub(super) fn close(&mut self) {
-        self.flush();
-        for learner in std::mem::take(&mut self.links).into_values() {
+        for mut learner in std::mem::take(&mut self.links).into_values() {
+            learner.flush(&mut self.broadcasts);
             learner.link.close();
         }
     }
 }
 
 impl Learner {
-    /// Passes the shared packets to the link. Returns what has been queued since the last call.
-    fn take_news(&mut self, broadcasts: &mut Broadcasts) -> News {
-        broadcasts.hand_over(&self.link, self.section.take());
-        std::mem::replace(&mut self.news, News::Nothing)
+    /// Queues a packet that no other learner receives.
+    fn send_own(&mut self, broadcasts: &mut Broadcasts, message: &LeaderMessage<Bytes>) {
+        self.hand_over(broadcasts);
+        self.news = News::Other;
+        if !self.link.send(|out| message.encode(out)) {
+            self.abandon();
+        }
     }
 
-    /// Schedules the queued packets for this observer's next turn. If it has no upcoming turn, it is assigned the one
-    /// after `last_turn`.
-    fn flush_in_turn(&mut self, last_turn: &mut Option<Instant>, now: Instant) {
-        let turn = self.turn.filter(|turn| *turn > now).unwrap_or_else(|| {
-            let next = last_turn.map_or(now, |last| now.max(last + TURN_INTERVAL));
-            *last_turn.insert(next)
-        });
-        self.turn = Some(turn);
-        self.link.flush_at(turn);
+    /// Passes the shared packets to the link, which the caller must then flush.
+    fn hand_over(&mut self, broadcasts: &mut Broadcasts) {
+        broadcasts.hand_over(&self.link, self.section.take());
+        self.news = News::Nothing;
+    }
+
+    fn flush(&mut self, broadcasts: &mut Broadcasts) {
+        self.hand_over(broadcasts);
+        self.link.flush();
     }
 
     /// Returns whether the learner has not forwarded any request recently.
-    fn is_passive(&self, now: Instant) -> bool {
-        self.forwarded_at.is_none_or(|at| now - at >= PASSIVE_AFTER)
+    fn is_passive(&self, now: Millis) -> bool {
+        self.forwarded_at.is_none_or(|at| now.since(at) >= PASSIVE_AFTER_MS)
     }
 
     /// Closes the connection of a learner that has stopped reading. If the learner reconnects, it is synchronized
@@ -310,6 +363,7 @@ mod tests {
     use crate::links::transport::Transport;
 
     const TXN: Bytes = Bytes::from_static(&[7; 150]);
+    const NOW: Millis = Millis(10_000);
 
     /// Returns connected learners, and both ends of each connection. No task sends the queued data in the background.
     async fn learners(count: u64) -> (Learners, Vec<(Transport, TcpStream)>) {
@@ -326,11 +380,14 @@ mod tests {
     fn inform(learners: &mut Learners, zxids: std::ops::Range<i64>) {
         let ids: Vec<LearnerId> = learners.links.keys().copied().collect();
         for zxid in zxids.map(Zxid) {
-            for id in &ids {
-                learners.send(*id, &LeaderMessage::Inform { zxid, txn: TXN });
-            }
-            learners.flush();
+            learners.send_to_each(&ids, &LeaderMessage::Inform { zxid, txn: TXN });
+            learners.flush(NOW);
         }
+    }
+
+    /// Returns how many packets have been written to each learner's socket.
+    fn sent(learners: &Learners) -> Vec<u64> {
+        learners.iter().map(|(_, link)| link.traffic().sent).collect()
     }
 
     #[tokio::test]
@@ -346,26 +403,56 @@ mod tests {
 
     #[tokio::test]
     async fn among_many_observers_only_those_with_writing_clients_are_sent_to_at_once() {
-        let waiting =
-            |learners: &Learners| -> Vec<bool> { learners.iter().map(|(_, link)| link.waiting_bytes() > 0).collect() };
         let (mut few, _sockets) = learners(3).await;
         inform(&mut few, 0..1);
-        assert_eq!(waiting(&few), [false; 3]);
+        assert_eq!((sent(&few), few.deadline()), (vec![1; 3], None));
 
         let (mut many, _sockets) = learners(5).await;
-        // A time in the future keeps the observer active, however slowly this test runs.
-        many.links.get_mut(&LearnerId(4)).unwrap().forwarded_at = Some(Instant::now() + Duration::from_secs(3600));
+        many.note_request(LearnerId(3), Millis(NOW.0 - PASSIVE_AFTER_MS));
+        many.note_request(LearnerId(4), NOW);
         inform(&mut many, 0..1);
-        assert_eq!(waiting(&many), [true, true, true, true, false]);
-        let turns: Vec<Instant> = many.links.values().filter_map(|learner| learner.turn).collect();
-        assert!(turns.len() == 4 && turns.windows(2).all(|pair| pair[1] - pair[0] == TURN_INTERVAL));
+        assert_eq!(sent(&many), [0, 0, 0, 0, 1]);
         many.send(LearnerId(1), &LeaderMessage::Sync);
-        many.flush();
-        assert_eq!(
-            waiting(&many),
-            [true, false, true, true, false],
-            "a client awaits the sync"
-        );
+        many.flush(NOW);
+        assert_eq!(sent(&many), [0, 2, 0, 0, 1], "a client awaits the sync");
+    }
+
+    #[tokio::test]
+    async fn passive_observers_take_turns_of_a_millisecond_until_all_have_everything() {
+        let (mut learners, _sockets) = learners(5).await;
+        inform(&mut learners, 0..1);
+        learners.take_turns(NOW);
+        assert_eq!(sent(&learners), [1, 1, 1, 0, 0]);
+        inform(&mut learners, 1..2);
+        learners.take_turns(NOW);
+        assert_eq!(sent(&learners), [1, 1, 1, 0, 0], "no time has passed");
+        learners.take_turns(NOW.plus(1));
+        assert_eq!(sent(&learners), [1, 1, 1, 2, 0]);
+        // Nothing else happens, so only the deadlines cause further turns.
+        let mut rounds = Vec::new();
+        while let Some(deadline) = learners.deadline() {
+            learners.take_turns(deadline);
+            rounds.push((deadline.since(NOW), sent(&learners)));
+        }
+        assert_eq!(rounds, [(4, vec![2, 2, 1, 2, 2]), (7, vec![2; 5])]);
+    }
+
+    #[tokio::test]
+    async fn observers_that_wait_for_their_turn_get_everything_before_the_connection_closes() {
+        let (mut learners, _sockets) = learners(5).await;
+        let links: Vec<Arc<Link>> = learners.iter().map(|(_, link)| link.clone()).collect();
+        inform(&mut learners, 0..2);
+        learners.close();
+        assert!(links.iter().all(|link| link.traffic().sent == 2));
+    }
+
+    #[tokio::test]
+    async fn a_packet_for_several_learners_skips_the_others_and_those_that_have_gone() {
+        let (mut learners, _sockets) = learners(5).await;
+        learners.remove(LearnerId(2));
+        learners.send_to_each(&[1, 2, 4, 9].map(LearnerId), &LeaderMessage::Commit { zxid: Zxid(1) });
+        learners.flush(NOW);
+        assert_eq!(sent(&learners), [0, 1, 0, 1]);
     }
 
     #[tokio::test]
@@ -390,10 +477,10 @@ mod tests {
                 message.encode(&mut expected[usize::try_from(id.0).unwrap()]);
             }
             if zxid.0 % 3 == 0 {
-                learners.flush();
+                learners.flush(NOW);
             }
         }
-        learners.flush();
+        learners.flush(NOW);
         for (id, (expected, (_, other))) in (0..).map(LearnerId).zip(expected.iter().zip(&mut sockets)) {
             let mut received = Vec::new();
             while received.len() < expected.len() {
@@ -415,7 +502,7 @@ mod tests {
                 learners.send(late, &LeaderMessage::Inform { zxid, txn: TXN });
             }
         }
-        learners.flush();
+        learners.flush(NOW);
         let bytes_max = learners.get(late).unwrap().waiting_bytes() + CHUNK_BYTES * 2;
         learners.close_slowest(false, 0);
         assert!(learners.get(slow).unwrap().waiting_bytes() > 0, "it is an observer");

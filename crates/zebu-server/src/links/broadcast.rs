@@ -25,9 +25,10 @@ pub(crate) struct Broadcast {
     /// Encoded packets that have not been moved to the chunk yet. `open_at` is their offset in the chunk.
     open: BytesMut,
     open_at: usize,
-    /// Type, zxid and position of the last packet. If another learner receives the same packet, the encoded bytes are
-    /// reused.
-    last: Option<(PacketType, Zxid, Range<usize>)>,
+    /// Type and zxid of the last packet. If another learner receives the same packet, the encoded bytes are reused.
+    last: Option<(PacketType, Zxid)>,
+    /// Position of the last packet in the chunk.
+    last_range: Range<usize>,
     /// Total size of all live chunks.
     held: Arc<AtomicUsize>,
 }
@@ -60,6 +61,7 @@ impl Default for Broadcast {
             open: BytesMut::new(),
             open_at: 0,
             last: None,
+            last_range: 0..0,
             held,
         }
     }
@@ -71,36 +73,12 @@ impl Broadcast {
         self.held.load(Ordering::Relaxed)
     }
 
-    /// Adds a packet to `section`. If the packet does not directly follow that section, starts a new section and
-    /// returns the previous one. A packet identical to the last one is not re-encoded. Call [`Broadcast::seal`] before
-    /// reading a section.
-    pub(crate) fn append(
-        &mut self,
-        message: &LeaderMessage<Bytes>,
-        zxid: Zxid,
-        section: &mut Option<Section>,
-    ) -> Option<Section> {
-        let kind = message.packet_type();
-        let range = match &self.last {
-            Some((last_kind, last_zxid, range)) if (*last_kind, *last_zxid) == (kind, zxid) => range.clone(),
-            _ => self.encode(message, kind, zxid),
-        };
-        if let Some(section) = section
-            && section.range.end == range.start
-            && Arc::ptr_eq(&section.chunk, &self.chunk)
-        {
-            section.range.end = range.end;
-            section.packets.extend(Packets::one(zxid));
-            return None;
+    /// Appends a packet to the stream, unless it is identical to the last one.
+    pub(crate) fn append(&mut self, message: &LeaderMessage<Bytes>, zxid: Zxid) {
+        let packet = Some((message.packet_type(), zxid));
+        if self.last == packet {
+            return;
         }
-        section.replace(Section {
-            chunk: self.chunk.clone(),
-            range,
-            packets: Packets::one(zxid),
-        })
-    }
-
-    fn encode(&mut self, message: &LeaderMessage<Bytes>, kind: PacketType, zxid: Zxid) -> Range<usize> {
         if self.open_at + self.open.len() >= CHUNK_BYTES {
             self.seal();
             self.chunk.compact();
@@ -112,13 +90,38 @@ impl Broadcast {
         }
         let start = self.open_at + self.open.len();
         message.encode(&mut Appended(&mut self.open));
-        let range = start..self.open_at + self.open.len();
-        self.last = Some((kind, zxid, range.clone()));
-        range
+        self.last = packet;
+        self.last_range = start..self.open_at + self.open.len();
+    }
+
+    /// Adds the last packet of the stream to `section`. If the packet does not directly follow that section, starts a
+    /// new section and returns the previous one. Call [`Broadcast::seal_for`] before reading a section.
+    pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
+        let (_, zxid) = self.last?;
+        if let Some(section) = section
+            && section.range.end == self.last_range.start
+            && Arc::ptr_eq(&section.chunk, &self.chunk)
+        {
+            section.range.end = self.last_range.end;
+            section.packets.extend(Packets::one(zxid));
+            return None;
+        }
+        section.replace(Section {
+            chunk: self.chunk.clone(),
+            range: self.last_range.clone(),
+            packets: Packets::one(zxid),
+        })
+    }
+
+    /// Makes the packets of `section` readable, if they belong to this stream.
+    pub(crate) fn seal_for(&mut self, section: &Section) {
+        if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
+            self.seal();
+        }
     }
 
     /// Makes all appended packets readable.
-    pub(crate) fn seal(&mut self) {
+    fn seal(&mut self) {
         if self.open.is_empty() {
             return;
         }
@@ -203,7 +206,8 @@ mod tests {
         let (mut section, mut expected) = (None, Vec::new());
         let full = (1..).map(Zxid).find_map(|zxid| {
             let message = LeaderMessage::Commit { zxid };
-            let full = broadcast.append(&message, zxid, &mut section);
+            broadcast.append(&message, zxid);
+            let full = broadcast.add_last_to(&mut section);
             broadcast.seal();
             if full.is_none() {
                 message.encode(&mut expected);

@@ -57,8 +57,6 @@ pub(crate) struct Link {
     is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
-    /// Wakes the connection's task for non-urgent packets: see [`Link::flush_at`].
-    wake_when_due: Notify,
     /// Notified when the queue is empty.
     drained: Notify,
     over: Notify,
@@ -86,8 +84,6 @@ struct Queue {
     is_over: bool,
     /// Whether more packets will be queued before the next flush.
     awaits_flush: bool,
-    /// The deadline passed to the last [`Link::flush_at`] call.
-    due: Option<Instant>,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
     /// A duplicate of the socket used by the connection's task. `None` if the connection uses TLS or is closed.
@@ -252,7 +248,6 @@ impl Link {
             is_reported: AtomicBool::new(false),
             queue: Mutex::new(queue),
             wake: Notify::new(),
-            wake_when_due: Notify::new(),
             drained: Notify::new(),
             log: Mutex::default(),
             over: Notify::new(),
@@ -337,11 +332,9 @@ impl Link {
         self.wake.notify_one();
     }
 
-    /// Has the connection's task send the queued packets at `due`, along with any queued in the meantime. Any other
-    /// kind of flush sends them sooner.
-    pub(crate) fn flush_at(&self, due: Instant) {
-        self.queue.lock().due = Some(due);
-        self.wake_when_due.notify_one();
+    /// Returns whether the connection's task is still sending earlier packets.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.queue.lock().is_sending
     }
 
     /// Announces that more packets will be queued before the next flush. [`Link::drained`] then waits for this flush.
@@ -512,20 +505,9 @@ impl Link {
                 return socket.shutdown().await;
             } else {
                 self.drained.notify_one();
-                tokio::select! {
-                    biased;
-                    () = self.wake.notified() => {}
-                    () = self.until_due() => {}
-                }
+                self.wake.notified().await;
             }
         }
-    }
-
-    /// Waits for a call to [`Link::flush_at`], and then for the deadline it set.
-    async fn until_due(&self) {
-        self.wake_when_due.notified().await;
-        let due = self.queue.lock().due;
-        clock::pause(due.map_or(Duration::ZERO, |due| due.saturating_duration_since(Instant::now()))).await;
     }
 
     async fn run_tree(&self, active: &ActiveCapture<'_>, socket: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
@@ -673,8 +655,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn packets_wait_until_they_are_due_or_for_an_urgent_flush() {
-        const SHORT: Duration = Duration::from_millis(20);
+    async fn the_task_sends_what_is_flushed_later() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (link, socket, mut other) = link().await;
@@ -683,14 +664,9 @@ pub(crate) mod tests {
             link.flush_later();
             assert_eq!(other.read_u8().await.unwrap(), 1);
             link.send(|out| out.push(2));
-            link.flush_at(Instant::now() + SHORT);
-            assert_eq!(other.read_u8().await.unwrap(), 2);
             link.send(|out| out.push(3));
-            link.flush_at(Instant::now() + Duration::from_secs(3600));
-            assert!(tokio::time::timeout(SHORT, other.read_u8()).await.is_err());
-            link.send(|out| out.push(4));
             link.flush_later();
-            assert_eq!(other.read_u16().await.unwrap(), 0x0304);
+            assert_eq!(other.read_u16().await.unwrap(), 0x0203);
             link.close();
         };
         let (sent, ()) = tokio::join!(link.run(socket, &server.shared.replica), user);
