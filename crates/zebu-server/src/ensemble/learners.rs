@@ -114,8 +114,9 @@ impl Broadcasts {
         for learner in learners {
             learner.is_observer = is_inform;
             learner.news = learner.news.max(news);
-            let before = self.stream(is_inform).add_last_to(&mut learner.section);
-            self.hand_over(&learner.link, before);
+            if let Some(before) = self.stream(is_inform).add_last_to(&mut learner.section) {
+                self.hand_over(&learner.link, before);
+            }
         }
     }
 
@@ -127,12 +128,10 @@ impl Broadcasts {
     }
 
     /// Makes the packets of `section` readable, and queues them on the link.
-    fn hand_over(&mut self, link: &Link, section: Option<Section>) {
-        if let Some(section) = section {
-            self.proposals.seal_for(&section);
-            self.informs.seal_for(&section);
-            link.send_shared(section);
-        }
+    fn hand_over(&mut self, link: &Link, section: Section) {
+        self.proposals.seal_for(&section);
+        self.informs.seal_for(&section);
+        link.send_shared(section);
     }
 }
 
@@ -151,8 +150,8 @@ impl Learners {
 
     /// Removes a learner. Packets that are already queued are still sent.
     pub(super) fn remove(&mut self, id: LearnerId) -> Option<Arc<Link>> {
-        let learner = self.links.remove(&id)?;
-        self.broadcasts.hand_over(&learner.link, learner.section);
+        let mut learner = self.links.remove(&id)?;
+        learner.hand_over(&mut self.broadcasts);
         Some(learner.link)
     }
 
@@ -214,7 +213,7 @@ impl Learners {
     /// Queues a tree until the next flush. Packets that are queued afterwards are sent after the tree.
     pub(super) fn send_tree(&mut self, id: LearnerId, source: TreeSource, applied: &Applied) {
         if let Some(learner) = self.links.get_mut(&id) {
-            self.broadcasts.hand_over(&learner.link, learner.section.take());
+            learner.hand_over(&mut self.broadcasts);
             learner.news = News::Other;
             learner.link.send_tree(source, applied);
         }
@@ -328,7 +327,9 @@ impl Learner {
 
     /// Passes the shared packets to the link, which the caller must then flush.
     fn hand_over(&mut self, broadcasts: &mut Broadcasts) {
-        broadcasts.hand_over(&self.link, self.section.take());
+        if let Some(section) = self.section.take() {
+            broadcasts.hand_over(&self.link, section);
+        }
         self.news = News::Nothing;
     }
 

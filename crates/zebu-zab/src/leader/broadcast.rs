@@ -17,6 +17,12 @@ fn inform_of(proposal: &Proposal, new_leader: Option<Sid>) -> LeaderMessage<Byte
     }
 }
 
+/// Learners that are told of a commit by one effect.
+enum Recipient {
+    Follower(LearnerId),
+    Observers(Arc<[LearnerId]>),
+}
+
 impl Leader {
     /// Handles a message from a learner.
     pub(crate) fn receive(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis, out: &mut Effects) {
@@ -99,6 +105,8 @@ impl Leader {
         if self.phase != Phase::Broadcast {
             return;
         }
+        // Proposals are mostly committed in batches, so list the recipients only once.
+        let mut recipients = None;
         while let Some(proposal) = self.outstanding.front().filter(|_| !self.is_retired) {
             let zxid = proposal.zxid;
             let has_it = |sid: Sid| {
@@ -124,31 +132,42 @@ impl Leader {
             }
             self.last_committed = zxid;
             let new_leader = self.committed_reconfig(zxid, out);
-            let holds_back = !self.commits_early();
-            let (first, learners) = (out.len(), self.learners.len());
-            for (id, learner) in &mut self.learners {
-                if !learner.is_forwarding() {
-                    continue;
-                }
-                if learner.waits_for_commits() && holds_back {
-                    learner.activations.extend(new_leader.map(|leader| (zxid, leader)));
-                    continue;
-                }
-                if !learner.is_observer {
-                    out.push(LeaderEffect::Send(*id, commit_of(zxid, new_leader)).into());
-                } else if let [.., RoleOutput::Effect(LeaderEffect::SendToEach(observers, _))] = &mut out[first..] {
-                    observers.push(*id);
-                } else {
-                    let mut observers = Vec::with_capacity(learners);
-                    observers.push(*id);
-                    out.push(LeaderEffect::SendToEach(observers, inform_of(&proposal, new_leader)).into());
-                }
+            if let Some(leader) = new_leader.filter(|_| !self.commits_early()) {
+                let waiting = self.learners.values_mut().filter(|learner| learner.waits_for_commits());
+                waiting.for_each(|learner| learner.activations.push((zxid, leader)));
+            }
+            for recipient in recipients.get_or_insert_with(|| self.recipients()) {
+                let effect = match recipient {
+                    Recipient::Follower(id) => LeaderEffect::Send(*id, commit_of(zxid, new_leader)),
+                    Recipient::Observers(ids) => {
+                        LeaderEffect::SendToEach(ids.clone(), inform_of(&proposal, new_leader))
+                    }
+                };
+                out.push(effect.into());
             }
             self.history.push(proposal);
             out.push(LeaderEffect::Commit(zxid).into());
         }
         self.answer_syncs(out);
         self.check_handed_over(out);
+    }
+
+    /// Returns the learners that are told of a commit at once, in the order of their ids.
+    fn recipients(&self) -> Vec<Recipient> {
+        let is_told =
+            |learner: &Learner| learner.is_forwarding() && (!learner.waits_for_commits() || self.commits_early());
+        let mut learners = self.learners.iter().filter(|(_, learner)| is_told(learner)).peekable();
+        let mut recipients = Vec::new();
+        while let Some((id, learner)) = learners.next() {
+            recipients.push(if learner.is_observer {
+                let more = core::iter::from_fn(|| learners.next_if(|(_, next)| next.is_observer));
+                let ids = core::iter::once(id).chain(more.map(|(id, _)| id));
+                Recipient::Observers(ids.copied().collect())
+            } else {
+                Recipient::Follower(*id)
+            });
+        }
+        recipients
     }
 
     /// Sends the commits that were held back while a follower was being synchronized.

@@ -65,7 +65,7 @@ pub enum LeaderEffect {
     Send(LearnerId, LeaderMessage<Bytes>),
     /// Send the same message to each of these learners, which are in ascending order. With many observers, this is much
     /// cheaper than an effect and a reference to the transaction for each.
-    SendToEach(Vec<LearnerId>, LeaderMessage<Bytes>),
+    SendToEach(Arc<[LearnerId]>, LeaderMessage<Bytes>),
     /// Send SNAP and the tree with all transactions applied so far. Hold back later messages to this learner until the
     /// tree has been sent.
     SendSnapshot(LearnerId),
