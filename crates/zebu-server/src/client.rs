@@ -560,6 +560,7 @@ mod tests {
         assert_eq!(incoming.receive(&request), Flow::Read);
         conn.close(Close::Now);
         assert_eq!(incoming.receive(&request), Flow::Closed);
+        drop(incoming);
         server.stop();
     }
 
@@ -615,6 +616,7 @@ mod tests {
         tracing::subscriber::with_default(log.clone(), || incoming.receive(&ping));
         let (log, peer) = (log.take(), conn.peer.to_string());
         assert!(log.contains("enforce.auth.schemes") && log.contains(&peer), "{log}");
+        drop(incoming);
         server.stop();
     }
 

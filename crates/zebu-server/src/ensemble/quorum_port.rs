@@ -471,18 +471,28 @@ mod tests {
         })
     }
 
+    /// Closes a port and waits for its tasks to end. A server that stops would otherwise wait for them in vain, because
+    /// it blocks their thread.
+    async fn close(open: watch::Sender<()>) {
+        let port = QuorumPort { open };
+        port.close();
+        port.ended().await;
+    }
+
     #[tokio::test]
     async fn a_port_that_is_open_at_one_of_its_addresses_has_not_failed() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let taken = std::net::TcpListener::bind("127.91.0.5:0").unwrap();
         let port = taken.local_addr().unwrap().port();
-        let (_open, closed) = watch::channel(());
+        let (open, closed) = watch::channel(());
         for (hosts, is_open) in [(vec!["127.91.0.5", "127.91.0.6"], true), (vec!["127.91.0.5"], false)] {
             let listener = listener(&server);
             let places: Vec<_> = hosts.iter().map(|host| HostPort::new(host, port)).collect();
             assert_eq!(listener.open(&places, &closed).await, is_open);
         }
+        drop(closed);
+        close(open).await;
     }
 
     /// The node thread may leave the last commits for the connection's task to send, for example when TLS is in use.
@@ -540,7 +550,7 @@ mod tests {
         let address = socket.local_addr().unwrap();
         let log = CapturedLog::default();
         let _capturing = tracing::subscriber::set_default(log.clone());
-        let (_open, closed) = watch::channel(());
+        let (open, closed) = watch::channel(());
         tokio::spawn(listener.listen(socket, closed));
         for (sent, expected) in [(&b""[..], ""), (b"ruok", ""), (b"GET / HTTP/1.1\r\n\r\n", "INFO")] {
             for _ in 0..3 {
@@ -553,6 +563,7 @@ mod tests {
             let log = log.take();
             assert!(log.lines().count() <= 1 && log.starts_with(expected), "{log}");
         }
+        close(open).await;
         server.stop();
     }
 }

@@ -152,9 +152,10 @@ mod tests {
         const MIB: usize = 1 << 20;
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let shared = server.shared.clone();
         // Stop the server, because its periodic check would interfere with this test.
-        server.stop();
+        server.request_stop();
+        server.wait().unwrap();
+        let shared = server.shared.clone();
         let value = Value::from(&vec![7; MIB][..]);
         let mut replaced = Replaced::new();
         for id in [1, 2] {
