@@ -63,7 +63,7 @@ impl Observers {
         for (index, sid) in (0..self.reading + self.stalled).zip(self.first_sid..) {
             observers.push(Observer::connect(self.leader, sid, self.zxid).map_err(failed(index))?);
         }
-        let mut buffer = vec![0; READ_BYTES];
+        let mut buffer = Vec::new();
         let end = Instant::now() + self.duration;
         while Instant::now() < end {
             for (index, observer) in observers.iter_mut().enumerate() {
@@ -85,7 +85,7 @@ struct Observer {
     /// The last zxid that this stand-in claims to have.
     zxid: i64,
     /// A partial packet, kept until the rest arrives.
-    received: Vec<u8>,
+    partial: Vec<u8>,
     is_synchronized: bool,
     transactions: u64,
 }
@@ -95,7 +95,7 @@ impl Observer {
         let mut observer = Self {
             socket: TcpStream::connect(leader)?,
             zxid,
-            received: Vec::new(),
+            partial: Vec::new(),
             is_synchronized: false,
             transactions: 0,
         };
@@ -111,21 +111,27 @@ impl Observer {
     }
 
     /// Reads and answers everything that has arrived.
-    fn receive(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+    fn receive(&mut self, buffer: &mut Vec<u8>) -> io::Result<()> {
         loop {
-            let count = match self.socket.read(buffer) {
+            // Packets are parsed in `buffer`, so that only the end of what has arrived is copied.
+            let kept = self.partial.len();
+            buffer.resize(buffer.len().max(kept + READ_BYTES), 0);
+            let count = match self.socket.read(&mut buffer[kept..kept + READ_BYTES]) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
                 Err(error) => return Err(error),
             };
-            self.received.extend_from_slice(&buffer[..count]);
-            let mut at = 0;
-            while let Some((kind, zxid, length)) = first_packet(&self.received[at..]) {
+            buffer[..kept].copy_from_slice(&self.partial);
+            let mut rest = &buffer[..kept + count];
+            while let Some((kind, zxid, length)) = first_packet(rest) {
                 self.answer(kind, zxid)?;
-                at += length;
+                rest = &rest[length..];
             }
-            self.received.drain(..at);
+            rest.clone_into(&mut self.partial);
+            if count < READ_BYTES {
+                return Ok(());
+            }
         }
     }
 
