@@ -68,8 +68,9 @@ pub fn run(context: &Context) -> Result<Tally> {
 fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -> Result<Answers> {
     let folder = folder.join(product.name());
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    let mut answers = Answers::new();
-    for driver in drivers {
+    // Each driver has its own servers. Two at once leave the cores idle often enough that events are not late.
+    let answers = side_by_side(2, drivers, |_, driver| {
+        let mut answers = Answers::new();
         for profile in driver.profiles() {
             context.say(&format!("{} asks {} ({profile})", driver.name(), product.name()));
             let text = driver.ask(context.workspace(), product, profile)?;
@@ -79,8 +80,10 @@ fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -
                 answers.insert((driver.name().to_owned(), scenario), lines);
             }
         }
-    }
-    Ok(answers)
+        anyhow::Ok(answers)
+    });
+    let answers = answers.into_iter().collect::<Result<Vec<_>>>()?;
+    Ok(answers.into_iter().flatten().collect())
 }
 
 /// Splits a driver's output into scenarios. Each begins with a line `### NAME`.
