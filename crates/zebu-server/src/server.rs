@@ -145,16 +145,20 @@ impl Server {
         shared.certificates.lock().extend(ports.tls.clone());
         shared.stats.startup.load_ms.add(load_ms, 1);
         shared.stats.startup.txns.add(recovered.txns, 1);
-        let start_audit =
-            |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));
-        let audit = shared.audit.clone().map(start_audit).transpose()?;
         // Recovery has already logged where the tree differs from the digests in the log, so only count the
         // differences.
         let (divergences, _) = node.divergences();
         shared.leader_stats.divergences.store(divergences, Ordering::Relaxed);
         // Do not snapshot incomplete data, or it would look complete at the next startup.
         let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
-        let (node, room, starting) = if is_distributed {
+        let start_threads = || -> Result<_, StartError> {
+            let start_audit =
+                |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));
+            let audit = shared.audit.clone().map(start_audit).transpose()?;
+            if !is_distributed {
+                let (thread, starting) = StartingAlone::begin(&shared, node, needs_snapshot)?;
+                return Ok((audit, thread, None, Some((starting, dirs))));
+            }
             dirs.sync()?;
             let room = RoomThread::start(&shared)?;
             prepare_disk(&shared, needs_snapshot)?;
@@ -163,11 +167,9 @@ impl Server {
             let driver = ensemble::start(node, host, data)?;
             let of_thread = shared.clone();
             let thread = guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?;
-            (thread, room, None)
-        } else {
-            let (thread, starting) = StartingAlone::begin(&shared, node, needs_snapshot)?;
-            (thread, None, Some((starting, dirs)))
+            Ok((audit, thread, room, None))
         };
+        let (audit, node, room, starting) = start_threads().inspect_err(|_| wait_for_release(&shared))?;
         // If an error is returned after this point, `server` is dropped, which stops the threads started so far.
         let mut server = Self {
             shared,
@@ -273,18 +275,8 @@ impl Server {
             log.server(ServerEvent::Stopped);
         }
         drop(audit);
-        self.release_data();
+        wait_for_release(&self.shared);
         self.shared.end().borrow().clone().unwrap_or(Ok(()))
-    }
-
-    /// Waits until no other thread holds the shared state, which includes the lock on the data directory. A thread may
-    /// still be receiving a tree or freeing memory. Without this wait, the next server could fail to open the
-    /// directory.
-    fn release_data(&self) {
-        let deadline = Instant::now() + RELEASE_TIMEOUT;
-        while Arc::strong_count(&self.shared) > 1 && Instant::now() < deadline {
-            std::thread::sleep(Duration::from_millis(1));
-        }
     }
 
     /// Stops the server, and waits until it has stopped.
@@ -298,6 +290,16 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.request_stop();
         let _ = self.wait();
+    }
+}
+
+/// Waits until no other thread holds the shared state, which includes the lock on the data directory. After a stop or a
+/// failed start, a thread may still be ending, receiving a tree or freeing memory. Without this wait, the next server
+/// could fail to open the directory.
+fn wait_for_release(shared: &Arc<Shared>) {
+    let deadline = Instant::now() + RELEASE_TIMEOUT;
+    while Arc::strong_count(shared) > 1 && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(1));
     }
 }
 

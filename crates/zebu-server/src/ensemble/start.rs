@@ -217,9 +217,9 @@ mod tests {
     use crate::Server;
 
     /// If startup fails, the calling task drops the Tokio runtime that serves the ports. A plain Tokio runtime panics
-    /// when dropped inside a task.
+    /// when dropped inside a task. The next attempt must find the data directory unlocked.
     #[tokio::test]
-    async fn a_task_can_start_a_member_whose_election_port_is_taken() {
+    async fn a_task_can_try_again_and_again_to_start_a_member_whose_election_port_is_taken() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut config = Config::for_test(dir.path());
@@ -230,7 +230,9 @@ mod tests {
             membership.add(&format!("server.{sid}"), &line).unwrap();
         }
         config.ensemble.connections.election_port_bind_retry = NonZeroU32::new(1);
-        let error = Server::start(config).err().unwrap();
-        assert!(error.to_string().contains("election port"), "{error}");
+        for _ in 0..100 {
+            let error = Server::start(config.clone()).err().unwrap();
+            assert!(error.to_string().contains("election port"), "{error}");
+        }
     }
 }
