@@ -71,6 +71,8 @@ pub(crate) struct Requests {
     throttled_since: Option<Millis>,
     /// The client's SASL exchange, once it has begun.
     exchange: Option<Box<ServerExchange>>,
+    /// Whether the connection is being closed because the SASL exchange has failed.
+    has_failed_login: bool,
 }
 
 /// Handles the requests from a single socket read.
@@ -108,6 +110,11 @@ impl Requests {
     /// connections use too much memory.
     pub(crate) const fn waits_for_room(&self) -> bool {
         self.waits_for_room.is_some()
+    }
+
+    /// Returns whether the connection is being closed because the client's login has failed.
+    pub(crate) const fn has_failed_login(&self) -> bool {
+        self.has_failed_login
     }
 
     /// Handles as many of the complete requests in `bytes` as the limits allow.

@@ -132,6 +132,7 @@ impl Turn<'_> {
                     true => ErrorCode::SessionClosedRequireSaslAuth,
                     false => ErrorCode::AuthFailed,
                 };
+                self.state.has_failed_login = true;
                 self.reply_token(frame.xid, code.code(), None);
                 self.conn.close(Close::AfterOutput);
                 return (used, Flow::Wait);

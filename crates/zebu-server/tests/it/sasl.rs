@@ -1,6 +1,8 @@
 //! Tests SASL client authentication: replies, identities and refusals. Error codes, null buffers and connection closes
 //! match Java ZooKeeper 3.9.5.
 
+use std::time::{Duration, Instant};
+
 use zebu_sasl::{ClientLogin, ClientStep, Mechanism, Service};
 use zebu_server::Config;
 
@@ -187,7 +189,9 @@ fn failed_logins_are_refused_alike() {
         });
         for (user, password) in [("bob", "wrong"), ("nobody", "secret")] {
             let mut client = client(&running);
+            let began = Instant::now();
             let reply = log_in(&mut client, user, password);
+            assert!(began.elapsed() >= Duration::from_millis(100), "the refusal is delayed");
             assert_eq!(
                 (reply.err, reply.zxid, reply.body),
                 (expected, 0, NULL.to_vec()),
