@@ -17,7 +17,7 @@ fn inform_of(proposal: &Proposal, new_leader: Option<Sid>) -> LeaderMessage<Byte
     }
 }
 
-/// Learners that are told of a commit by one effect.
+/// The destination of one commit message: a follower, or a group of observers.
 enum Recipient {
     Follower(LearnerId),
     Observers(Arc<[LearnerId]>),
@@ -152,7 +152,7 @@ impl Leader {
         self.check_handed_over(out);
     }
 
-    /// Returns the learners that are told of a commit at once, in the order of their ids.
+    /// Returns the learners that receive commits without delay, in the order of their ids.
     fn recipients(&self) -> Vec<Recipient> {
         let is_told =
             |learner: &Learner| learner.is_forwarding() && (!learner.waits_for_commits() || self.commits_early());
