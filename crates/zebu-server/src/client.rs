@@ -34,7 +34,7 @@ const READ_BYTES: usize = 128 << 10;
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection checks whether enough memory is free for a large reply that is being held back.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before a client learns that its SASL login has failed. This slows down guessing, and Python's kazoo needs it: if
+/// Delay before a client learns that its SASL login has failed. Python's kazoo needs it: if
 /// the refusal arrives before `start` has noticed the connection, kazoo reports a timeout instead.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
 /// After a read of this many bytes, the connection yields to the others before reading again. A client that sends
