@@ -138,8 +138,9 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
+        // Count the response now rather than in `write_out`: the connection's own task wakes up and may send it first.
+        self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
-        self.sent += 1;
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push_back(conn.clone());
         }
