@@ -34,9 +34,6 @@ const READ_BYTES: usize = 128 << 10;
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection checks whether enough memory is free for a large reply that is being held back.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay before a client learns that its SASL login has failed. Python's kazoo needs it: if
-/// the refusal arrives before `start` has noticed the connection, kazoo reports a timeout instead.
-const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
 /// After a read of this many bytes, the connection yields to the others before reading again. A client that sends
 /// nonstop can therefore hold its thread for only a few thousand requests.
 const MUCH_BYTES: usize = 64 << 10;
@@ -238,9 +235,10 @@ impl Client {
 
     /// Writes the remaining output, then closes the connection cleanly.
     async fn drain(&mut self) {
-        if self.incoming.requests.has_failed_login() {
-            tokio::time::sleep(FAILED_LOGIN_PAUSE).await;
-        }
+        self.incoming
+            .requests
+            .refuse_failed_login(&self.shared, &self.conn)
+            .await;
         self.write_out().await;
         // Stop counting this connection toward the limits before the client notices that it is closed, because the
         // client may then open a new connection. Source: `NIOServerCnxn.close`.

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use zebu_node::{After, Answered, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
 use zebu_proto::client::{LostWatchesPosition, RequestFrame};
-use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
+use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid};
 use zebu_sasl::ServerExchange;
 
 use crate::conn::ConnHandle;
@@ -71,8 +71,9 @@ pub(crate) struct Requests {
     throttled_since: Option<Millis>,
     /// The client's SASL exchange, once it has begun.
     exchange: Option<Box<ServerExchange>>,
-    /// Whether the connection is being closed because the SASL exchange has failed.
-    has_failed_login: bool,
+    /// The refusal of a failed SASL login, until it is due. It must wait outside the outbox, which the node thread may
+    /// write at any time.
+    login_refusal: Option<(Xid, ErrorCode)>,
 }
 
 /// Handles the requests from a single socket read.
@@ -110,11 +111,6 @@ impl Requests {
     /// connections use too much memory.
     pub(crate) const fn waits_for_room(&self) -> bool {
         self.waits_for_room.is_some()
-    }
-
-    /// Returns whether the connection is being closed because the client's login has failed.
-    pub(crate) const fn has_failed_login(&self) -> bool {
-        self.has_failed_login
     }
 
     /// Handles as many of the complete requests in `bytes` as the limits allow.

@@ -1,5 +1,7 @@
 //! Authenticates clients that already have a session. Handles auth requests, and requests that carry SASL tokens.
 
+use std::time::Duration;
+
 use zebu_node::{Close, Connection, Rope, auth};
 use zebu_proto::client::{ReplyHeader, Request, RequestFrame};
 use zebu_proto::jute::Write;
@@ -7,8 +9,35 @@ use zebu_proto::{ErrorCode, Id, OpCode, Xid, Zxid};
 use zebu_sasl::{SaslError, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
-use super::{Flow, Handled, Turn};
+use super::{Flow, Handled, Requests, Turn};
+use crate::conn::Conn;
 use crate::java_text::Host;
+use crate::shared::Shared;
+
+/// Delay before a client learns that its SASL login has failed. Python's kazoo needs it: if the refusal arrives before
+/// `start` has noticed the connection, kazoo reports a timeout instead.
+const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
+
+impl Requests {
+    /// If the client's SASL login has failed, pauses and then queues the refusal.
+    pub(crate) async fn refuse_failed_login(&mut self, shared: &Shared, conn: &Conn) {
+        let Some((xid, error)) = self.login_refusal.take() else {
+            return;
+        };
+        tokio::time::sleep(FAILED_LOGIN_PAUSE).await;
+        // Java clients read the token before they check the error, so even a refusal must contain one.
+        let header = ReplyHeader::error(xid, Zxid::ZERO, error);
+        reply(shared, conn, header, |out| out.buffer(None));
+    }
+}
+
+/// Queues the reply to a connection-level packet.
+fn reply(shared: &Shared, conn: &Conn, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
+    shared.stats.sent.add(1);
+    let mut queue = conn.outbox.lock();
+    queue.rope.reply(header, body);
+    queue.stats.sent += 1;
+}
 
 impl Turn<'_> {
     /// Counts a received connection-level packet.
@@ -17,18 +46,14 @@ impl Turn<'_> {
         self.conn.outbox.peek().stats.received += 1;
     }
 
-    /// Sends the reply to a connection-level packet.
-    fn reply(&self, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
-        let mut queue = self.conn.outbox.lock();
-        queue.rope.reply(header, body);
-        queue.stats.sent += 1;
-        drop(queue);
-        self.shared.stats.sent.add(1);
-    }
-
     /// Refuses a request and closes the connection.
     pub(super) fn refuse(&self, xid: Xid, error: ErrorCode) {
-        self.reply(ReplyHeader::error(xid, Zxid::ZERO, error), |_| {});
+        reply(
+            self.shared,
+            self.conn,
+            ReplyHeader::error(xid, Zxid::ZERO, error),
+            |_| {},
+        );
         self.conn.close(Close::AfterOutput);
     }
 
@@ -82,7 +107,7 @@ impl Turn<'_> {
             return (used, Flow::Wait);
         }
         self.ids = self.conn.ids();
-        self.reply(ReplyHeader::ok(frame.xid, Zxid::ZERO), |_| {});
+        reply(self.shared, self.conn, ReplyHeader::ok(frame.xid, Zxid::ZERO), |_| {});
         (used, Flow::Read)
     }
 
@@ -98,7 +123,7 @@ impl Turn<'_> {
             return (used, Flow::Closed);
         };
         let Some(login) = &self.shared.sasl else {
-            self.reply_token(frame.xid, 0, None);
+            self.reply_token(frame.xid, None);
             return (used, Flow::Read);
         };
         // Keep the exchange after it has finished: it refuses all further tokens, so a connection can authenticate only
@@ -110,7 +135,7 @@ impl Turn<'_> {
             Err(error) => Err(error),
         };
         match reply {
-            Ok(token) => self.reply_token(frame.xid, 0, token.as_deref()),
+            Ok(token) => self.reply_token(frame.xid, token.as_deref()),
             Err(error) => {
                 let auth = &self.shared.config.auth;
                 let is_enforced = auth.enforced_schemes.iter().flatten().any(|scheme| scheme == SASL);
@@ -118,13 +143,13 @@ impl Turn<'_> {
                 // Log and count only the first failure. Otherwise, a client that continues to send tokens could fill the
                 // log.
                 if may_go_on && error == SaslError::Over {
-                    self.reply_token(frame.xid, 0, None);
+                    self.reply_token(frame.xid, None);
                     return (used, Flow::Read);
                 }
                 self.shared.stats.requests.auth_failed.add(1);
                 if may_go_on {
                     tracing::warn!(peer = %self.conn.peer, session = %self.session, %error, "SASL authentication failed; the client continues without a user (allowSaslFailedClients)");
-                    self.reply_token(frame.xid, 0, None);
+                    self.reply_token(frame.xid, None);
                     return (used, Flow::Read);
                 }
                 tracing::warn!(peer = %self.conn.peer, session = %self.session, %error, "connection closed: SASL authentication failed");
@@ -132,8 +157,7 @@ impl Turn<'_> {
                     true => ErrorCode::SessionClosedRequireSaslAuth,
                     false => ErrorCode::AuthFailed,
                 };
-                self.state.has_failed_login = true;
-                self.reply_token(frame.xid, code.code(), None);
+                self.state.login_refusal = Some((frame.xid, code));
                 self.conn.close(Close::AfterOutput);
                 return (used, Flow::Wait);
             }
@@ -156,14 +180,9 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Java clients read the token before they check the error, so every reply must contain one.
-    fn reply_token(&self, xid: Xid, err: i32, token: Option<&[u8]>) {
-        let header = ReplyHeader {
-            xid,
-            zxid: Zxid::ZERO,
-            err,
-        };
-        self.reply(header, |out| out.buffer(token));
+    fn reply_token(&self, xid: Xid, token: Option<&[u8]>) {
+        let header = ReplyHeader::ok(xid, Zxid::ZERO);
+        reply(self.shared, self.conn, header, |out| out.buffer(token));
     }
 }
 

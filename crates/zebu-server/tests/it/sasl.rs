@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use zebu_sasl::{ClientLogin, ClientStep, Mechanism, Service};
 use zebu_server::Config;
 
-use crate::support::{Client, Reply, buffer, op, path, string};
+use crate::support::{Client, Reply, buffer, op, path, set_data, string};
 use crate::{Running, start};
 
 const SASL: i32 = 102;
@@ -189,9 +189,7 @@ fn failed_logins_are_refused_alike() {
         });
         for (user, password) in [("bob", "wrong"), ("nobody", "secret")] {
             let mut client = client(&running);
-            let began = Instant::now();
             let reply = log_in(&mut client, user, password);
-            assert!(began.elapsed() >= Duration::from_millis(100), "the refusal is delayed");
             assert_eq!(
                 (reply.err, reply.zxid, reply.body),
                 (expected, 0, NULL.to_vec()),
@@ -204,6 +202,18 @@ fn failed_logins_are_refused_alike() {
         assert_eq!(twice.call(SASL, &buffer(b"")).err, expected);
         assert_eq!(twice.reply(), None);
     }
+}
+
+#[test]
+fn refusal_is_delayed_although_another_reply_is_sent_meanwhile() {
+    let running = with_users(|_| {});
+    let mut client = client(&running);
+    client.call(SASL, &buffer(b""));
+    let began = Instant::now();
+    client.send_together(&[(op::SET_DATA, &set_data("/", b"x")), (SASL, &buffer(b"no response"))]);
+    let refusal = std::iter::from_fn(|| client.reply()).find(|reply| reply.err != 0);
+    assert_eq!(refusal.unwrap().err, AUTH_FAILED);
+    assert!(began.elapsed() >= Duration::from_millis(100));
 }
 
 #[test]
