@@ -122,21 +122,14 @@ impl Tree {
             });
             return Outcome::error(ErrorCode::NodeExists);
         }
-        let slot = self.insert_node(
-            &create.path,
-            parent,
-            name,
-            (&create.data).into(),
-            &create.acl,
-            &stat,
-            |parent| {
-                let cversion = match create.parent_cversion {
-                    -1 => parent.cversion.wrapping_add(1),
-                    cversion => cversion,
-                };
-                raise(parent, header.zxid, cversion);
-            },
-        );
+        let slot = self.insert_node(&create.path, parent, name, (&create.data).into(), &create.acl, &stat);
+        self.change_stat(parent_path, parent, |parent| {
+            let cversion = match create.parent_cversion {
+                -1 => parent.cversion.wrapping_add(1),
+                cversion => cversion,
+            };
+            raise(parent, header.zxid, cversion);
+        });
         self.count_created(&create.path, parent_path, name, create.data.len());
         let (acl, parent_acl) = (self.acl(slot), self.acl(parent));
         changes.change(Change::Created, &create.path, acl, Some(parent_acl));
@@ -339,8 +332,7 @@ impl Tree {
 
     // Operations on individual nodes.
 
-    /// Adds a node below an existing parent. `change` may modify the parent's metadata.
-    #[allow(clippy::too_many_arguments, reason = "what a node is made of")]
+    /// Adds a node below an existing parent, without changing the parent's metadata.
     pub(crate) fn insert_node(
         &mut self,
         path: &str,
@@ -349,7 +341,6 @@ impl Tree {
         data: ValueRef<'_>,
         acl: &AclList,
         stat: &StatPersisted,
-        change: impl FnOnce(&mut StatPersisted),
     ) -> Slot {
         self.capture(parent);
         let prefix = digest::prefix(path, data.as_bytes());
@@ -360,10 +351,9 @@ impl Tree {
             prefix,
         };
         let parent_path = &path[..path.len() - name.len() - 1];
-        let restat = restat(parent_path, change);
-        let (slot, change) = self.nodes.insert(parent, name, &content, restat);
+        let parent_prefix = |body: &Body<'_>, value: ValueRef<'_>| digest_prefix(parent_path, body, value);
+        let slot = self.nodes.insert(parent, name, &content, parent_prefix);
         self.capture_as_vacant(slot);
-        self.change_digest(parent_path, change);
         self.change_digest(path, digest::node(prefix, stat));
         self.foreign_paths += usize::from(is_foreign(path));
         self.data_bytes += (path.len() + data.len()) as u64;

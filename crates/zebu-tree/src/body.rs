@@ -180,6 +180,19 @@ impl<'a> Body<'a> {
         Children::from_raw(rest.int(), rest.int(), flags & CHILDREN_IN_TABLE != 0)
     }
 
+    /// Replaces the children in the packed form of a node that already has some. This is much faster than decoding the
+    /// node and encoding it again.
+    pub(crate) fn overwrite_children(bytes: &mut [u8], children: Children) {
+        debug_assert!(bytes[0] & HAS_CHILDREN != 0 && children != Children::None);
+        match children {
+            Children::Table { .. } => bytes[0] |= CHILDREN_IN_TABLE,
+            Children::None | Children::Chain { .. } => bytes[0] &= !CHILDREN_IN_TABLE,
+        }
+        let (first, count) = children.to_raw();
+        bytes[1..5].copy_from_slice(&first.to_le_bytes());
+        bytes[5..9].copy_from_slice(&count.to_le_bytes());
+    }
+
     /// Decodes only the node's name.
     #[inline]
     pub(crate) fn decode_name(bytes: &'a [u8]) -> &'a [u8] {
@@ -288,6 +301,15 @@ mod tests {
         assert_eq!(&Body::decode(&bytes), body);
         assert_eq!(Body::decode_name(&bytes), body.name);
         assert_eq!(Body::decode_children(&bytes), body.children);
+        if body.children != Children::None {
+            for children in [
+                Children::Chain { first: 7, count: 2 },
+                Children::Table { table: 1, count: 9 },
+            ] {
+                Body::overwrite_children(&mut bytes, children);
+                assert_eq!(Body::decode(&bytes), Body { children, ..*body });
+            }
+        }
     }
 
     #[test]

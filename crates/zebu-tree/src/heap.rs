@@ -97,6 +97,18 @@ impl Heap {
         &page.bytes[usize::from(index) * bytes..][..bytes]
     }
 
+    /// Like [`Heap::bytes`], for changing the contents in place.
+    pub(crate) fn bytes_mut(&mut self, block: Block) -> &mut [u8] {
+        if block.0 & LARGE != 0 {
+            return self.large[(block.0 & !LARGE) as usize]
+                .as_deref_mut()
+                .unwrap_or_default();
+        }
+        let (page, index) = place(block);
+        let page = &mut self.pages[page];
+        page.block_mut(index, class_bytes(usize::from(page.class)))
+    }
+
     /// Replaces a block's contents. If the new contents need a different block size, they move to a new block and the
     /// old one is freed. Returns the block that now holds them.
     pub(crate) fn replace(&mut self, block: Block, bytes: &[u8]) -> Block {

@@ -121,8 +121,7 @@ impl Loader {
             return Err(LoadError::Twice { path: path.into() });
         }
         let acl = self.list(record.acl_key).clone();
-        self.tree
-            .insert_node(path, parent, name, data, &acl, &record.stat, |_| ());
+        self.tree.insert_node(path, parent, name, data, &acl, &record.stat);
         Ok(())
     }
 

@@ -209,16 +209,15 @@ impl Nodes {
         })
     }
 
-    /// Adds a node as a child of `parent`. Returns the node's slot, and the result of `change`, which may modify the
-    /// parent.
-    /// The root is its own parent, but not its own child.
-    pub(crate) fn insert<R>(
+    /// Adds a node as a child of `parent`, and returns its slot. The root is its own parent, but not its own child.
+    /// `parent_prefix` computes the parent's digest prefix, which is cached when the first child is added.
+    pub(crate) fn insert(
         &mut self,
         parent: Slot,
         name: &str,
         content: &Content<'_>,
-        change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R,
-    ) -> (Slot, R) {
+        parent_prefix: impl FnOnce(&Body<'_>, ValueRef<'_>) -> u32,
+    ) -> Slot {
         let stored = self.store(content.data, content.prefix);
         let body = Body {
             name: name.as_bytes(),
@@ -237,17 +236,20 @@ impl Nodes {
             body: self.heap.insert(&self.scratch),
         };
         let slot = self.slots.insert(link);
-        let children = self.children(parent);
-        let children = if slot == ROOT {
-            children
+        if slot == ROOT {
+            return slot;
+        }
+        let before = self.children(parent);
+        let children = self.tables.insert(before, &mut self.slots, slot);
+        if before == Children::None {
+            self.update(parent, |body, value| {
+                body.prefix = Some(parent_prefix(body, value));
+                body.children = children;
+            });
         } else {
-            self.tables.insert(children, &mut self.slots, slot)
-        };
-        let changed = self.update(parent, |body, value| {
-            body.children = children;
-            change(body, value)
-        });
-        (slot, changed)
+            Body::overwrite_children(self.heap.bytes_mut(self.slots.link(parent).body), children);
+        }
+        slot
     }
 
     /// Removes a childless node, freeing its slot and unlinking it from its parent. `change` may modify the parent.
@@ -530,7 +532,7 @@ mod tests {
             acl: 0,
             prefix: 1,
         };
-        nodes.insert(parent, name, &content, |body, _| body.prefix = Some(1)).0
+        nodes.insert(parent, name, &content, |_, _| 1)
     }
 
     #[test]

@@ -135,15 +135,7 @@ mod tests {
         let parent = tree.find(parent).unwrap();
         let data = alloc::vec![b'x'; bytes];
         let stat = StatPersisted::default();
-        tree.insert_node(
-            path,
-            parent,
-            name,
-            ValueRef::Bytes(&data),
-            &AclList::OPEN,
-            &stat,
-            |_| (),
-        );
+        tree.insert_node(path, parent, name, ValueRef::Bytes(&data), &AclList::OPEN, &stat);
     }
 
     fn largest(tree: &Tree, count: usize) -> Vec<(String, u32, u64)> {

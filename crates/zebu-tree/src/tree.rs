@@ -98,7 +98,7 @@ impl Tree {
             acl: crate::acl_table::OPEN,
             prefix,
         };
-        self.nodes.insert(ROOT, "", &content, |_, _| ());
+        self.nodes.insert(ROOT, "", &content, |_, _| prefix);
         self.data_bytes += data.len() as u64;
         self.change_digest("", digest::node(prefix, stat));
     }
@@ -118,7 +118,7 @@ impl Tree {
                 && let Some((parent, name)) = zebu_proto::path::split(path)
                 && let Some(parent) = self.find(parent)
             {
-                self.insert_node(path, parent, name, ValueRef::Bytes(&[]), acl, &stat, |_| ());
+                self.insert_node(path, parent, name, ValueRef::Bytes(&[]), acl, &stat);
             }
         }
     }
