@@ -252,7 +252,7 @@ impl Task {
         let mut received: u64 = 0;
         loop {
             let mut at = 0;
-            let is_complete = loop {
+            let end_bytes = loop {
                 let part = stream.decode(&buffer[at..]);
                 let Some((part, used)) = part.map_err(|error| {
                     let what =
@@ -260,7 +260,7 @@ impl Task {
                     io::Error::new(io::ErrorKind::InvalidData, what)
                 })?
                 else {
-                    break false;
+                    break None;
                 };
                 match part {
                     SnapshotPart::Session { session, timeout_ms } => loader.session(session, timeout_ms),
@@ -269,19 +269,17 @@ impl Task {
                         let what = format!("the tree that it sent is none: {error}");
                         io::Error::new(io::ErrorKind::InvalidData, what)
                     })?,
-                    SnapshotPart::End => {
-                        buffer.advance(at + used);
-                        break true;
-                    }
+                    SnapshotPart::End => break Some(used),
                 }
-                writer.write(&buffer[at..at + used]).map_err(io::Error::other)?;
                 at += used;
                 received += used as u64;
             };
-            if is_complete {
+            writer.write(&buffer[..at]).map_err(io::Error::other)?;
+            buffer.advance(at);
+            if let Some(end_bytes) = end_bytes {
+                buffer.advance(end_bytes);
                 break;
             }
-            buffer.advance(at);
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(buffer).await? == 0 {
                 let what = format!("the leader has closed it in the middle of a tree, {received} bytes from its start");
