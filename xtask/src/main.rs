@@ -55,7 +55,7 @@ enum Command {
     Migrate(migration::Options),
     /// Reconfigure ensembles under load, both with zebu servers only and with a mix of zebu and Java servers
     Reconfig(reconfiguration::Options),
-    /// Start zebu and Java, in every order, on the data directories that a crash at any system call leaves behind
+    /// Crash a server at each system call, then start zebu and Java on its data directory in every order
     Handover(handover::Options),
     /// List the steps of `test`, each with its purpose and requirements
     Steps,

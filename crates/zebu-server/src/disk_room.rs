@@ -108,7 +108,7 @@ impl DiskRoom {
         Some(place.free().saturating_sub(place.reserve()))
     }
 
-    /// Returns whether free space needs measuring, which is the case whenever there is a reserve.
+    /// Returns whether free space must be measured: only if `diskReserveInKb` reserves some.
     pub(crate) const fn is_measured(&self) -> bool {
         !self.places.is_empty()
     }

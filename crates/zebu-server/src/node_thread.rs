@@ -91,7 +91,7 @@ pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
     end(shared, held.driver.take().expect("the driver is taken only here").end());
 }
 
-/// Stops the log and the snapshots. This is the last thing that the node thread does.
+/// Stops logging and taking snapshots. This is the last thing that the node thread does.
 pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     host.log.stop();
     host.snapshots.stop();

@@ -31,8 +31,7 @@ pub(crate) struct Process {
     pub(crate) machine: Machine,
     /// Whether the member has input that it has not processed yet.
     pub(crate) is_turn_due: bool,
-    /// Number of consecutive turns that were immediately followed by another. A high count means that the server is in
-    /// a busy loop.
+    /// Number of turns in a row without a pause between them. A high count means that the server is in a busy loop.
     pub(crate) restless_turns: u32,
     /// When to stop waiting for other servers during shutdown. Set when an operator stops the process.
     pub(crate) ends_by: Option<u64>,

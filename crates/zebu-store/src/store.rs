@@ -73,8 +73,8 @@ impl Store {
     /// writes.
     ///
     /// # Errors
-    /// If the disk fails, or if a directory is locked by another process, contains files that belong in the other
-    /// directory, or is missing and may not be created.
+    /// If the disk fails or a directory is unusable. A directory is unusable if another process has locked it, if it
+    /// contains files that belong in the other directory, or if it is missing and the options forbid creating it.
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_with(disk, options, None)
     }

@@ -161,8 +161,8 @@ pub(super) fn record(
     })
 }
 
-/// Compares zebu's results with the tests that pass on `measure`, the baseline product. Prints both products' counts
-/// and lists every difference.
+/// Checks that zebu passes every test that the baseline product (`measure`) passes. Prints both products' counts and
+/// lists every difference.
 ///
 /// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, `again` retries
 /// them. Tests that pass only on retry are reported as flaky.

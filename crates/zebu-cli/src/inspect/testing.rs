@@ -1,4 +1,4 @@
-//! Helpers for the tests of `zebu inspect`: create log files and snapshots, and return the command's output.
+//! Test helpers for `zebu inspect`. They create log files and snapshots, and capture the command's output.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -236,7 +236,8 @@ impl Learners {
     /// Sends the queued packets to the learners, but writes no more than each socket accepts without blocking.
     /// Transactions for passive observers may have to wait for [`Learners::take_turns`].
     pub(super) fn flush(&mut self, now: Millis) {
-        // Serve the last requester first. Its client is probably waiting, and each write delays the next one.
+        // Socket writes take time, so start with the learner that forwarded the most recent request. Its client is
+        // probably waiting.
         if let Some(learner) = self.last_requester.and_then(|id| self.links.get_mut(&id))
             && learner.news == News::Other
         {

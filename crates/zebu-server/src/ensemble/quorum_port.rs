@@ -32,8 +32,8 @@ use crate::shared::Shared;
 
 /// Maximum number of open connections. It is far higher than the number of servers in any ensemble.
 const CONNECTIONS_MAX: usize = 1024;
-/// Maximum number of connections whose learner has not identified itself yet. At the limit, each new connection evicts
-/// the oldest. That one is unlikely to be from a learner, since learners identify themselves immediately.
+/// Maximum number of connections that have not identified themselves yet. At the limit, each new connection evicts the
+/// oldest, which is unlikely to be from a learner: learners identify themselves immediately.
 const SILENT_MAX: usize = 256;
 /// Maximum payload length of the first packet, in which a learner identifies itself.
 const INTRODUCTION_BYTES_MAX: usize = 1 << 10;

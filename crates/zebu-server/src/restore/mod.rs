@@ -31,8 +31,8 @@ pub(crate) use self::steps::RestoreSteps;
 /// handles that many changes in a few milliseconds.
 const STEPS_AHEAD: usize = 4;
 const STEP_CHANGES: usize = 256;
-/// A step also ends once its changes write this many bytes. This keeps the steps in flight far below the backlog at
-/// which a leader disconnects its followers.
+/// Maximum number of bytes that one step writes. The data in flight therefore stays far below the backlog at which a
+/// leader disconnects its followers.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes have expired in the
 /// meantime.

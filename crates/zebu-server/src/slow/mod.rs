@@ -44,7 +44,7 @@ pub(crate) struct SlowRequests {
     count: u64,
 }
 
-/// Timestamps of when transactions reached a given stage. Transactions arrive in order, so only the last one in each
+/// Times at which transactions reached a given stage. Transactions arrive in order, so only the last one in each
 /// millisecond is stored.
 #[derive(Default)]
 struct Marks(VecDeque<(Zxid, Millis)>);

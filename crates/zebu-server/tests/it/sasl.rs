@@ -1,5 +1,5 @@
-//! Tests SASL client authentication: replies, identities and refusals. Error codes, null buffers and connection closes
-//! match Java ZooKeeper 3.9.5.
+//! Tests SASL client authentication: replies, identities and refusals. The expected error codes, null buffers and
+//! disconnects are those of Java ZooKeeper 3.9.5.
 
 use std::time::{Duration, Instant};
 

@@ -282,7 +282,7 @@ impl Checker {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks that no write took effect after a later read by the same client (I14). One exception: a server may show
+    /// Checks that a client's reads reflect all writes that it sent before them (I14). One exception: a server may show
     /// stale state if it has not yet learned of a leader in a newer epoch.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();

@@ -113,7 +113,8 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // Recovery has synced whatever a Java server left unsynced, so power failures may leave gaps again.
+            // Recovery has synced the log that a Java server left. From now on, a simulated power failure may again
+            // lose any unsynced sector, not only the last ones.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {

@@ -140,8 +140,8 @@ impl Network {
             let file = format!("/proc/sys/net/ipv4/{file}");
             fs::write(&file, value).with_context(|| format!("cannot write {file}"))?;
         }
-        // Move the local-address rule after the cut rules. By default it comes first, so cuts would not affect packets
-        // sent to the clients, which run in this namespace.
+        // Give the local-address rule a lower priority than the rules that cut links. By default it has the highest, so
+        // packets to the clients, which run in this namespace, could not be blocked.
         batch(
             None,
             "link set lo up\nrule add pref 200 lookup local\nrule del pref 0 lookup local\n",

@@ -41,7 +41,7 @@ pub struct Options {
     /// Java release to test (can be repeated; default: all)
     #[arg(long, value_name = "RELEASE")]
     java: Vec<String>,
-    /// Random seed; determines which servers receive the requests, leave the ensemble and are killed
+    /// Random seed; determines which servers receive the requests, which ones leave, and which ones are killed
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Number of runs, each with the next seed

@@ -39,8 +39,8 @@ fn try_exists(members: &Members, number: usize, node: &str) -> Option<i32> {
     Some(err)
 }
 
-/// Regression test (found by the simulator): the leader made a sync wait for a later write, answered the write first,
-/// and panicked.
+/// Regression test (found by the simulator): the leader held a sync back until a later write was committed, answered
+/// the write first, and panicked.
 #[test]
 fn a_leader_answers_a_sync_before_a_write_sent_with_it() {
     let members = Members::start(3, |_| {});
