@@ -25,7 +25,6 @@ import org.apache.zookeeper.server.ZKDatabase;
 import org.apache.zookeeper.server.persistence.FileSnap;
 import org.apache.zookeeper.server.persistence.FileTxnSnapLog;
 import org.apache.zookeeper.server.persistence.TxnLogToolkit;
-import org.apache.zookeeper.server.persistence.Util;
 
 /**
  * Loads data directories as the Java server does when it starts, and prints all that is in them, sorted:
@@ -90,18 +89,17 @@ public final class Dump {
     }
 
     /**
-     * Whether the newest snapshot has something of later transactions than the one that it is named after. Java writes them
-     * while the tree changes. It finds other digests than those in the log then, until it has loaded these transactions as well.
+     * Returns whether the loaded snapshot contains changes from after the zxid in its name. Java writes snapshots while the tree
+     * changes, so digests differ until it has replayed those changes. It skips newer snapshots that a crash has left incomplete.
      */
     private static boolean isFuzzy(File data) throws Exception {
         FileSnap snapshots = new FileSnap(new File(data, "version-2"));
-        File newest = snapshots.findMostRecentSnapshot();
-        if (newest == null) {
+        if (snapshots.findMostRecentSnapshot() == null) {
             return false;
         }
         DataTree tree = new DataTree();
         snapshots.deserialize(tree, new HashMap<>());
-        return newest(tree, "") > Util.getZxidFromName(newest.getName(), "snapshot");
+        return newest(tree, "") > snapshots.getLastSnapshotInfo().zxid;
     }
 
     /** The last transaction that changed a node or one below it. */
