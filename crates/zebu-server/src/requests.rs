@@ -7,8 +7,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use zebu_node::{After, Answered, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
 use zebu_proto::client::{LostWatchesPosition, RequestFrame};
-use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid};
-use zebu_sasl::ServerExchange;
+use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
 use crate::conn::ConnHandle;
 use crate::events::NodeEvent;
@@ -69,11 +68,8 @@ pub(crate) struct Requests {
     node_lists_bytes: u32,
     /// When the received requests were first held back because too many requests were in flight.
     throttled_since: Option<Millis>,
-    /// The client's SASL exchange, once it has begun.
-    exchange: Option<Box<ServerExchange>>,
-    /// The refusal of a failed SASL login, until it is due. It must wait outside the outbox, which the node thread may
-    /// write at any time.
-    login_refusal: Option<(Xid, ErrorCode)>,
+    /// The client's SASL login, once it has begun.
+    login: Option<Box<authentication::Login>>,
 }
 
 /// Handles the requests from a single socket read.

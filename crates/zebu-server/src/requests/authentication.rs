@@ -6,7 +6,7 @@ use zebu_node::{Close, Connection, Rope, auth};
 use zebu_proto::client::{ReplyHeader, Request, RequestFrame};
 use zebu_proto::jute::Write;
 use zebu_proto::{ErrorCode, Id, OpCode, Xid, Zxid};
-use zebu_sasl::{SaslError, Step};
+use zebu_sasl::{SaslError, ServerExchange, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
 use super::{Flow, Handled, Requests, Turn};
@@ -18,10 +18,18 @@ use crate::shared::Shared;
 /// `start` has noticed the connection, kazoo reports a timeout instead.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
 
+/// The state of a client's SASL login.
+pub(super) struct Login {
+    exchange: ServerExchange,
+    /// The refusal of a failed login, until it is due. It must wait outside the outbox, which the node thread may write
+    /// at any time.
+    refusal: Option<(Xid, ErrorCode)>,
+}
+
 impl Requests {
     /// If the client's SASL login has failed, pauses and then queues the refusal.
     pub(crate) async fn refuse_failed_login(&mut self, shared: &Shared, conn: &Conn) {
-        let Some((xid, error)) = self.login_refusal.take() else {
+        let Some((xid, error)) = self.login.as_mut().and_then(|login| login.refusal.take()) else {
             return;
         };
         tokio::time::sleep(FAILED_LOGIN_PAUSE).await;
@@ -122,14 +130,20 @@ impl Turn<'_> {
             tracing::debug!(peer = %self.conn.peer, "connection closed: a SASL request without a token");
             return (used, Flow::Closed);
         };
-        let Some(login) = &self.shared.sasl else {
+        let Some(sasl) = &self.shared.sasl else {
             self.reply_token(frame.xid, None);
             return (used, Flow::Read);
         };
         // Keep the exchange after it has finished: it refuses all further tokens, so a connection can authenticate only
         // once.
-        let exchange = self.state.exchange.get_or_insert_with(|| Box::new(login.exchange()));
-        let reply = match exchange.step(token) {
+        let login = self.state.login.get_or_insert_with(|| {
+            let exchange = sasl.exchange();
+            Box::new(Login {
+                exchange,
+                refusal: None,
+            })
+        });
+        let reply = match login.exchange.step(token) {
             Ok(Step::Challenge(token)) => Ok(Some(token)),
             Ok(Step::Done { reply, id }) => self.identify(&id).map(|()| reply),
             Err(error) => Err(error),
@@ -157,7 +171,9 @@ impl Turn<'_> {
                     true => ErrorCode::SessionClosedRequireSaslAuth,
                     false => ErrorCode::AuthFailed,
                 };
-                self.state.login_refusal = Some((frame.xid, code));
+                if let Some(login) = &mut self.state.login {
+                    login.refusal = Some((frame.xid, code));
+                }
                 self.conn.close(Close::AfterOutput);
                 return (used, Flow::Wait);
             }
