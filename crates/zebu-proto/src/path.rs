@@ -57,7 +57,9 @@ const fn is_valid_char(c: char) -> bool {
 /// denotes the root. `None` if there is no slash.
 #[must_use]
 pub fn split(path: &str) -> Option<(&str, &str)> {
-    path.rsplit_once('/')
+    // Names are short, so a simple loop over the bytes is faster than `rsplit_once`.
+    let slash = path.bytes().rposition(|byte| byte == b'/')?;
+    Some((&path[..slash], &path[slash + 1..]))
 }
 
 /// Returns the parent's path as it appears in events: `/` for a top-level node.

@@ -7,7 +7,7 @@
 //! | children: first slot or table, count, digest prefix, pzxid, number created | 4, 4, 4, 8, 4 | the node has or had children |
 //! | length of the name, name | 1 and more | |
 //! | lengths of czxid and ctime in half a byte each, czxid, ctime | 1, usually 5 or 6, usually 6 | |
-//! | the same for mzxid and mtime, version | 13 and more | the data was set |
+//! | the same for mzxid and mtime, version, digest prefix | 17 and more | the data was set |
 //! | aversion | 1 to 5 | the ACL was set |
 //! | owner | 8 | the node is ephemeral, a container, or has a time to live |
 //! | id of the ACL | 1 to 5 | the ACL is not the open one |
@@ -20,6 +20,7 @@ use alloc::vec::Vec;
 
 use zebu_proto::{StatPersisted, Zxid};
 
+use crate::acl_table::OPEN;
 use crate::children::Children;
 
 const HAS_CHILDREN: u8 = 1;
@@ -52,7 +53,7 @@ pub(crate) struct Body<'a> {
     pub(crate) stat: StatPersisted,
     pub(crate) children: Children,
     /// CRC-32 of the path and data; see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data, and
-    /// for nodes that have ever had children, whose child counters change often.
+    /// for nodes that are likely to change again: those that have ever had children, and those whose data was set.
     pub(crate) prefix: Option<u32>,
     /// Id of the ACL in the [`AclTable`](crate::acl_table::AclTable).
     pub(crate) acl: u32,
@@ -77,7 +78,7 @@ impl<'a> Body<'a> {
                 | flag(is_written, WRITTEN)
                 | flag(stat.aversion != 0, ACL_SET)
                 | flag(stat.ephemeral_owner != 0, OWNED)
-                | flag(self.acl != 0, CLOSED)
+                | flag(self.acl != OPEN, CLOSED)
                 | data,
         );
         if had_children {
@@ -95,6 +96,8 @@ impl<'a> Body<'a> {
         if is_written {
             put_pair(out, stat.mzxid.0, stat.mtime);
             put_number(out, u64::from(stat.version.cast_unsigned()));
+            let prefix = self.prefix.expect("a node whose data was set has its digest prefix");
+            out.extend_from_slice(&prefix.to_le_bytes());
         }
         if stat.aversion != 0 {
             put_number(out, u64::from(stat.aversion.cast_unsigned()));
@@ -102,7 +105,7 @@ impl<'a> Body<'a> {
         if stat.ephemeral_owner != 0 {
             out.extend_from_slice(&stat.ephemeral_owner.to_le_bytes());
         }
-        if self.acl != 0 {
+        if self.acl != OPEN {
             put_number(out, u64::from(self.acl));
         }
         match self.data {
@@ -140,6 +143,7 @@ impl<'a> Body<'a> {
         if has(WRITTEN) {
             (stat.mzxid.0, stat.mtime) = rest.pair();
             stat.version = rest.number_32().cast_signed();
+            prefix = Some(rest.int());
         }
         if has(ACL_SET) {
             stat.aversion = rest.number_32().cast_signed();
@@ -147,7 +151,7 @@ impl<'a> Body<'a> {
         if has(OWNED) {
             stat.ephemeral_owner = rest.long();
         }
-        let acl = if has(CLOSED) { rest.number_32() } else { 0 };
+        let acl = if has(CLOSED) { rest.number_32() } else { OPEN };
         let data = if has(DATA_SHORT) {
             Stored::Short(rest.short_bytes())
         } else if has(DATA_LONG) {
@@ -170,7 +174,16 @@ impl<'a> Body<'a> {
         }
     }
 
+    /// Decodes only the id of the node's ACL. For the open ACL, which most nodes have, the flags are enough.
+    pub(crate) fn decode_acl(bytes: &'a [u8]) -> u32 {
+        match bytes[0] & CLOSED {
+            0 => OPEN,
+            _ => Self::decode(bytes).acl,
+        }
+    }
+
     /// Decodes only the node's child fields.
+    #[inline]
     pub(crate) fn decode_children(bytes: &[u8]) -> Children {
         let flags = bytes[0];
         if flags & HAS_CHILDREN == 0 {
@@ -301,6 +314,7 @@ mod tests {
         assert_eq!(&Body::decode(&bytes), body);
         assert_eq!(Body::decode_name(&bytes), body.name);
         assert_eq!(Body::decode_children(&bytes), body.children);
+        assert_eq!(Body::decode_acl(&bytes), body.acl);
         if body.children != Children::None {
             for children in [
                 Children::Chain { first: 7, count: 2 },
@@ -368,17 +382,17 @@ mod tests {
             acl: u32::MAX,
             data: Stored::Long { value: 5, prefix: 6 },
         };
-        check(&odd, 1 + 24 + 302 + 17 + 17 + 5 + 1 + 8 + 5 + 8);
+        check(&odd, 1 + 24 + 302 + 17 + 17 + 5 + 4 + 1 + 8 + 5 + 8);
         // Fields are stored in groups. If a single field differs from its initial value, its whole group is stored.
         let change = |change: fn(&mut StatPersisted)| {
             let mut stat = fresh.stat;
             change(&mut stat);
-            let prefix = (stat.pzxid != stat.czxid || stat.cversion != 0).then_some(9);
+            let prefix = Some(9);
             Body { stat, prefix, ..fresh }
         };
-        check(&change(|stat| stat.mzxid = Zxid(5)), 1 + 16 + 12 + 8 + 1 + 101);
-        check(&change(|stat| stat.mtime = 5), 1 + 16 + 12 + 7 + 1 + 101);
-        check(&change(|stat| stat.version = 5), 1 + 16 + 12 + 12 + 1 + 101);
+        check(&change(|stat| stat.mzxid = Zxid(5)), 1 + 16 + 12 + 8 + 1 + 4 + 101);
+        check(&change(|stat| stat.mtime = 5), 1 + 16 + 12 + 7 + 1 + 4 + 101);
+        check(&change(|stat| stat.version = 5), 1 + 16 + 12 + 12 + 1 + 4 + 101);
         check(&change(|stat| stat.pzxid = Zxid(5)), 1 + 24 + 16 + 12 + 101);
         check(&change(|stat| stat.cversion = 5), 1 + 24 + 16 + 12 + 101);
         let parent = Body {

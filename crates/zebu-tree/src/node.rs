@@ -136,7 +136,7 @@ impl Nodes {
     }
 
     pub(crate) fn acl(&self, slot: Slot) -> u32 {
-        self.body(slot).acl
+        Body::decode_acl(self.bytes(slot))
     }
 
     pub(crate) fn data(&self, slot: Slot) -> ValueRef<'_> {
@@ -268,8 +268,8 @@ impl Nodes {
         })
     }
 
-    /// Changes a node's properties other than its data. If the node has ever had children, `change` must set the digest
-    /// prefix.
+    /// Changes a node's properties other than its data. If `change` modifies the metadata or the children, it must
+    /// also set the digest prefix.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -310,10 +310,12 @@ impl Nodes {
         result
     }
 
+    #[inline]
     fn children(&self, slot: Slot) -> Children {
         Body::decode_children(self.bytes(slot))
     }
 
+    #[inline]
     fn bytes(&self, slot: Slot) -> &[u8] {
         self.heap.bytes(self.slots.link(slot).body)
     }
