@@ -28,7 +28,7 @@ const WITH_LOGS: Setup = Setup {
     separate_log: false,
 };
 /// Minimum number of snapshots or log files that a test case needs.
-const FILES_MIN: usize = 4;
+const FILES_MIN: usize = 5;
 
 /// How the server must react.
 #[derive(Clone, Copy, Debug)]
@@ -205,11 +205,14 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Sorts the log files by age and returns the middle one.
+/// Returns the fullest log file that has an older file before it and two newer ones after it. A server that is killed
+/// early leaves a file with hardly any transactions, and the newest file may have none.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());
-    Ok(logs[logs.len() / 2].clone())
+    let inner = logs[1..logs.len() - 2].iter().cloned();
+    let fullest = inner.max_by_key(|log| content(log).map_or(0, |bytes| bytes.len()));
+    fullest.context("no log file between the others")
 }
 
 /// Returns the name of the log file after `log`. The server names that file in its error message if preceding
@@ -237,24 +240,24 @@ fn open(path: &Path) -> Result<fs::File> {
     file.with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Flips one bit in the first nonzero byte past the first third of the file. The search does not start in the middle,
-/// because the second half may be all zeros.
+/// Returns the file's content without the preallocated zeros at its end.
+fn content(path: &Path) -> Result<Vec<u8>> {
+    let mut bytes = fs::read(path)?;
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
+    Ok(bytes)
+}
+
+/// Flips one bit in the first nonzero byte past the first third of the file's content.
 fn flip(path: &Path) -> Result<String> {
-    let bytes = fs::read(path)?;
-    let from = bytes.len() / 3;
-    let at = from
-        + bytes[from..]
-            .iter()
-            .position(|byte| *byte != 0)
-            .context("nothing but zeros")?;
+    let bytes = content(path)?;
+    let at = (bytes.len() / 3..bytes.len()).find(|at| bytes[*at] != 0);
+    let at = at.context("nothing but zeros")?;
     open(path)?.write_all_at(&[bytes[at] ^ 0x04], at as u64)?;
     name(path)
 }
 
-/// Truncates the file to a third of its length.
+/// Truncates the file to a third of its content.
 fn cut(path: &Path) -> Result<String> {
-    let file = open(path)?;
-    let length = file.metadata()?.len();
-    file.set_len(length / 3)?;
+    open(path)?.set_len(content(path)?.len() as u64 / 3)?;
     name(path)
 }
