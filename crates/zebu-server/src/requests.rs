@@ -330,6 +330,7 @@ impl Turn<'_> {
         let mut last = None;
         let mut flow = Flow::Read;
         let mut gives_way = false;
+        let mut is_unfinished = false;
         loop {
             let Held { replica, queue } = &mut held;
             let before = queue.rope.len();
@@ -348,7 +349,7 @@ impl Turn<'_> {
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
                         sent_events.add(resumed);
-                        gives_way = true;
+                        is_unfinished = true;
                         break;
                     }
                     After::Open
@@ -362,7 +363,7 @@ impl Turn<'_> {
                         replica.read_long_list(watches, &reader, xid, op, body, &mut listing, &mut queue.rope)
                     });
                     if !is_answered {
-                        gives_way = true;
+                        is_unfinished = true;
                         break;
                     }
                     After::Open
@@ -452,10 +453,15 @@ impl Turn<'_> {
         if self.state.waits_for_room.is_some() {
             flow = Flow::Wait;
         }
-        if gives_way {
+        if gives_way || is_unfinished {
             // Release the lock, so that writers can continue, and let other connections on this thread run.
             self.conn.is_choked.store(true, Ordering::Release);
             flow = Flow::Wait;
+        }
+        if is_unfinished && !self.shared.queue.is_reader_asleep() {
+            // The node thread may be waiting for this processor. A request that takes many portions never blocks, so
+            // the kernel would not switch threads until its next timer tick, which is often 4 ms away.
+            std::thread::yield_now();
         }
         (used, flow)
     }
