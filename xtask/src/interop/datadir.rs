@@ -402,8 +402,9 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
     };
     let wrong = new.iter().find(|(name, said)| {
         // Ignore files that a killed server may have left incomplete: the newest log, and snapshots written by Java
-        // servers. Zebu's incomplete snapshots have a different name.
-        let is_cut = hop.end != Stop && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
+        // servers. Zebu's incomplete snapshots have a different name. Java does not finish its files on SIGTERM either.
+        let is_abrupt = hop.end != Stop || hop.product != Z;
+        let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));
         said.as_str() != "read" && !is_cut && !is_torn
     });
