@@ -161,11 +161,16 @@ pub(super) fn record(
     })
 }
 
+fn why_not_passed(results: &Results, test: &str) -> String {
+    let describe = |outcome: &Outcome| format!("{}: {}", outcome.kind, outcome.reason);
+    results.get(test).map_or("not run".to_owned(), describe)
+}
+
 /// Checks that zebu passes every test that the baseline product (`measure`) passes. Prints both products' counts and
 /// lists every difference.
 ///
 /// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, `again` retries
-/// them. Tests that pass only on retry are reported as flaky.
+/// them. Tests that pass only on retry are reported as flaky, with the reason for their first failure.
 ///
 /// # Errors
 /// When `again` returns an error.
@@ -181,7 +186,8 @@ pub(super) fn judge(
         let mut second = again(&failing)?;
         second.retain(|test, _| failing.contains(test));
         for test in passed(&second) {
-            context.announce(&format!("passed on zebu at the second attempt only: {test}"));
+            let why = why_not_passed(&results, test);
+            context.announce(&format!("passed on zebu at the second attempt only: {test}: {why}"));
         }
         results.extend(second);
     }
@@ -189,9 +195,7 @@ pub(super) fn judge(
     context.announce(&format!("{}: {} tests pass (recorded)", measure.name(), expected.len()));
     context.announce(&format!("{}: {}", Product::Zebu.name(), counts(&results)));
     for test in &failing {
-        let why = results.get(test).map_or("not run".to_owned(), |outcome| {
-            format!("{}: {}", outcome.kind, outcome.reason)
-        });
+        let why = why_not_passed(&results, test);
         context.announce(&format!("passes on {} but not on zebu: {test}: {why}", measure.name()));
     }
     for (test, outcome) in results.iter().filter(|(test, _)| !expected.contains(*test)) {
