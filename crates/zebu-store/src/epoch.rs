@@ -79,8 +79,8 @@ impl Store {
                 current
             }
         };
-        // A server accepts a leader's epoch before it receives any data from that leader, so a lower accepted epoch is
-        // an error.
+        // A server accepts a leader's epoch before it receives any data from that leader, so the accepted epoch must
+        // not be lower than the current epoch.
         if accepted < current {
             return Err(StoreError::EpochContradiction {
                 path: self.shared().snapshot_dir.join(EpochFile::Accepted.name()),

@@ -104,7 +104,7 @@ pub enum StoreError {
         /// Zxid of the damaged snapshot.
         zxid: Zxid,
     },
-    /// There is a log, but no snapshot older than its first transaction.
+    /// There is a log, but no snapshot from before the log's first transaction.
     #[error(
         "{} contains transactions, but there is no snapshot from before them. Check dataDir; if you are upgrading from \
          release 3.4 and the log is complete, start once with -D zookeeper.snapshot.trust.empty=true",
@@ -144,7 +144,8 @@ pub enum StoreError {
         /// The sink's error.
         source: Arc<SinkError>,
     },
-    /// All files were read successfully, but the recovery sink reports that the resulting state is incomplete.
+    /// All files were read successfully, but the `RecoverySink` that received their data reports that the resulting
+    /// state is incomplete.
     #[error(
         "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other members \
          are well, empty this directory and let the leader fill it",
@@ -350,7 +351,8 @@ pub enum SnapshotProblem {
     /// A checksum does not match the bytes before it.
     #[error("wrong checksum at byte {0}")]
     Checksum(u64),
-    /// The sections after the first checksum have an unknown format.
+    /// The optional data after the snapshot's first checksum (normally the digest and the last zxid) has an unknown
+    /// format.
     #[error("unknown sections after the checksum at byte {0}")]
     Sections(u64),
     /// A field cannot be read.

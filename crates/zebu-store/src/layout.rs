@@ -17,8 +17,8 @@ const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
 /// Suffix that early versions of zebu (format 1) used for incomplete files. Java ZooKeeper ignores the suffix, so it
 /// may have loaded a complete snapshot with this name and logged further transactions.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
-/// Suffix that early versions of zebu (format 1) kept on a snapshot received from a leader until the older files were
-/// removed.
+/// Suffix that early versions of zebu (format 1) gave to a snapshot received from a leader. The snapshot kept this
+/// suffix until the older files had been removed.
 const INSTALL_SUFFIX_1: &str = ".zebu-install";
 /// File that is locked while a store is open.
 pub(crate) const LOCK_FILE: &str = "zebu.lock";
@@ -177,8 +177,8 @@ pub(crate) fn is_leftover(name: &str) -> bool {
     is_temporary && parse_snapshot_name(name).is_none()
 }
 
-/// Returns the file name for a copy of the bytes removed from log file `first` at `offset`. Servers ignore files with
-/// this name.
+/// Returns the name of the backup file for bytes removed at `offset` from the log file that starts at zxid `first`.
+/// Servers ignore files with such names.
 pub(crate) fn cut_name(first: Zxid, offset: u64) -> String {
     format!("{CUT_PREFIX}{}{CUT_INFIX}{offset}", log_name(first))
 }

@@ -1,8 +1,8 @@
-//! Reads part of the log for a learner when the transactions it needs are no longer in memory.
+//! Reads a range of transactions from the log on disk, for a learner that needs transactions no longer held in memory.
 //!
 //! Source: `ZKDatabase.getProposalsFromTxnLog`. Java ZooKeeper sends all transactions in its files, even if there is a
-//! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846). This module returns a part
-//! only if the log proves that nothing is missing in it. Where the epoch changes, only log files written by zebu prove
+//! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846). This module returns a
+//! range only if the log proves that it has no gap. Where the epoch changes, only log files written by zebu prove
 //! this. If a Java server wrote the log, the learner may therefore receive a snapshot although the log is complete.
 
 use zebu_proto::Zxid;
@@ -19,11 +19,12 @@ pub struct LogPart {
     pub records: Vec<(Zxid, Vec<u8>)>,
 }
 
-/// Reads part of the log incrementally. Stops early at any point where a transaction may be missing.
+/// Reads a range of transactions from the log incrementally. Stops early at any point where a transaction may be
+/// missing.
 #[derive(Debug)]
 pub struct LogPartReader {
     log: LogIterator,
-    /// The last transaction read so far. Initially, the transaction just before this part of the log.
+    /// The last transaction read so far. Initially, the transaction just before the range being read.
     last: Zxid,
     /// The next transaction, if it has already been taken from `log`.
     next: Option<(Zxid, Vec<u8>)>,
@@ -31,7 +32,7 @@ pub struct LogPartReader {
 }
 
 impl LogPartReader {
-    /// The last transaction read so far. Initially, the transaction just before this part of the log.
+    /// The last transaction read so far. Initially, the transaction just before the range being read.
     #[must_use]
     pub const fn last(&self) -> Zxid {
         self.last
@@ -78,7 +79,7 @@ fn unless_gap<T>(next: Result<Option<T>, StoreError>) -> Result<Option<T>, Store
 }
 
 impl Store {
-    /// Like [`Store::log_part_reader`], but reads the whole part in one call.
+    /// Like [`Store::log_part_reader`], but reads the whole range of transactions in one call.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.
@@ -139,8 +140,8 @@ impl Store {
     }
 
     /// Like [`Store::log_part_reader`], for a learner that already has the history up to `after` and only needs the
-    /// rest. This method does not read the whole range first, so the part may end before `until`. The log may begin
-    /// directly after `after`.
+    /// rest. This method does not check the whole range first, so the reader may stop before `until`. The log need not
+    /// contain `after` itself: it may begin with the next transaction.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.
@@ -243,8 +244,8 @@ mod tests {
         store
     }
 
-    /// Reads the rest of the log one transaction at a time. Returns the preceding transaction along with the
-    /// transactions read.
+    /// Reads the rest of the log one transaction at a time. Returns the zxid that precedes the transactions read, along
+    /// with their zxids.
     fn rest(store: &Store, after: i64, until: i64) -> Option<(i64, Vec<i64>)> {
         let mut reader = store.log_rest_reader(Zxid(after), Zxid(until)).unwrap()?;
         let before = reader.last().0;
@@ -277,7 +278,7 @@ mod tests {
         assert_eq!(rest(&store, 2 * EPOCH + 2, 2 * EPOCH + 2), None, "there is no rest");
     }
 
-    /// The leader started from a snapshot, and sent its tree before it logged the first transaction. The learner
+    /// The leader started from a snapshot, and sent its tree to the learner before logging any transaction. The learner
     /// therefore needs the whole log.
     #[test]
     fn the_rest_may_be_the_whole_log() {

@@ -32,7 +32,7 @@ impl CachedFiles {
             let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
             files.extract_if(.., |(last, _)| *last < snapshot).collect()
         };
-        // The lock has already been released, so eviction does not block the log writer.
+        // The `files` mutex has already been released, so eviction does not block the log writer.
         for (_, path) in obsolete {
             disk.evict(&path);
         }

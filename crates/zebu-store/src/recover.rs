@@ -29,7 +29,7 @@ use crate::{
 /// Maximum number of snapshots to try, newest first. Same as in Java ZooKeeper.
 const SNAPSHOT_ATTEMPTS_MAX: usize = 100;
 
-/// The error that a sink returns when it rejects data.
+/// The error that a `RecoverySink` returns when it rejects recovered data.
 pub type SinkError = Box<dyn Error + Send + Sync>;
 
 /// Receives the state recovered from disk. The calls come in this order: `begin`, sessions, ACL table, nodes (parents
@@ -108,9 +108,9 @@ pub struct Recovered {
     /// Whether the server must write a snapshot before anything else. This is the case if the directory was empty or
     /// contained only a log.
     pub needs_snapshot: bool,
-    /// Whether the server may vote and lead. False if a database was expected ([`crate::StoreOptions::auto_create_db`])
-    /// but the directory is empty, or if a leader has restored only part of the server's lost data
-    /// ([`Store::set_refilling`]). The server must then receive a leader's state first.
+    /// Whether the server may vote and lead. If false, it must first receive a leader's state. This happens when the
+    /// directory is empty although a database was expected ([`crate::StoreOptions::auto_create_db`]), or when a leader
+    /// has restored only part of the server's lost data ([`Store::set_refilling`]).
     pub trustworthy: bool,
 }
 
@@ -122,7 +122,8 @@ pub struct Cut {
     pub path: PathBuf,
     /// Offset of the removed bytes in the log file, which is also the end of the preceding complete record.
     pub offset: u64,
-    /// Kind of damage. `None` for a file without a header, and for a part removed from between complete records.
+    /// Kind of damage. `None` for a file without a header, and for a partial write removed from between complete
+    /// records.
     pub problem: Option<LogProblem>,
     /// File that contains a copy of the removed bytes. `None` if they were all zeros, or if the disk was full.
     pub kept: Option<PathBuf>,
@@ -193,8 +194,8 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest undamaged snapshot, and returns the newer snapshots that could not be loaded. If all snapshots
-    /// are incomplete, returns all of them.
+    /// Loads the newest undamaged snapshot into `sink`, and returns the newer snapshots that could not be loaded. If
+    /// every snapshot is incomplete, the result lists them all.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
@@ -414,7 +415,8 @@ impl Store {
         };
         match find_end() {
             Ok(Some(end)) => self.repair_end(file, end),
-            // Replay has succeeded, so a damaged file is older than the snapshot and must not prevent startup.
+            // Replay has succeeded, so if this file is damaged, it must predate the snapshot. Such damage must not
+            // prevent startup.
             Ok(None) | Err(StoreError::Log(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -535,7 +537,8 @@ fn copy(disk: &dyn Disk, reader: &LogFileReader, range: Range<u64>, path: &Path)
     target.sync_all().map_err(write)
 }
 
-/// An unloadable snapshot that is newer than the loaded one. The log must contain its transactions.
+/// A snapshot that could not be loaded and is newer than the one that was. Recovery must find its transactions in the
+/// log instead.
 struct Lost {
     zxid: Zxid,
     error: StoreError,
@@ -583,8 +586,8 @@ impl Lost {
     }
 }
 
-/// Replays the log and returns its last transaction. The log must cover the snapshots in `lost`, which could not be
-/// loaded. Returns an error if it does not, which happens when a snapshot was ahead of the log or came from a leader.
+/// Replays the log and returns its last transaction. Fails unless the log covers the transactions of the unloadable
+/// snapshots in `lost`. It may not cover them if a snapshot was ahead of the log or came from a leader.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,

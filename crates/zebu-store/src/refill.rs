@@ -28,8 +28,9 @@ impl Store {
         }
     }
 
-    /// Removes the `zebu.refilling` marker left by an interrupted refill if it is out of date, or if the operator
-    /// vouches for the data (`is_vouched_for`). Returns whether a marker remains.
+    /// Checks for a `zebu.refilling` marker, which shows that the server was interrupted while receiving its lost data
+    /// from a leader. Removes the marker if it is out of date, or if the operator has declared the data trustworthy
+    /// (`is_vouched_for`). Returns whether a marker remains.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

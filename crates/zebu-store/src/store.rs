@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     locks: Vec<Box<dyn DiskLock>>,
 }
 
-/// Store directories whose entries may not be durable yet: see [`Store::open_unsynced`].
+/// Store directories whose entries in their parent directories may not be durable yet: see [`Store::open_unsynced`].
 #[derive(Debug)]
 #[must_use = "a power failure can lose the directories until they are synced"]
 pub struct UnsyncedDirs {
@@ -50,7 +50,7 @@ pub struct UnsyncedDirs {
 }
 
 impl UnsyncedDirs {
-    /// Makes the directories' entries durable.
+    /// Syncs the parent directories, so that the store's directories survive a power failure.
     ///
     /// # Errors
     /// If the disk fails.
@@ -79,8 +79,8 @@ impl Store {
         Self::open_with(disk, options, None)
     }
 
-    /// Like [`Store::open`], but does not sync the directories' own entries, so that the caller can do other work while
-    /// it waits for the disk. The caller must sync the returned [`UnsyncedDirs`] before it accepts any transaction.
+    /// Like [`Store::open`], but does not sync the parents of the store's directories, so that the caller can do other
+    /// work during that sync. The caller must sync the returned [`UnsyncedDirs`] before it accepts any transaction.
     ///
     /// # Errors
     /// Same as [`Store::open`].
@@ -90,7 +90,8 @@ impl Store {
         Ok((store, UnsyncedDirs { disk, dirs }))
     }
 
-    /// Opens the store. If `unsynced` is given, adds the directories to it instead of syncing their entries.
+    /// Opens the store. If `unsynced` is given, adds the store's directories to that list instead of syncing their
+    /// parents.
     fn open_with(
         disk: Arc<dyn Disk>,
         options: StoreOptions,

@@ -184,7 +184,8 @@ fn data_of(value: &str) -> Option<Vec<u8>> {
     Some(data)
 }
 
-/// Abbreviates a node's data for the history. Data that cannot be abbreviated becomes a string that matches no request.
+/// Abbreviates a node's data for the history by removing its padding of trailing dots. Data that is not in the expected
+/// form becomes a string that matches no request's value.
 fn value_of(data: Option<Vec<u8>>) -> String {
     let Some(data) = data else { return NULL.to_owned() };
     let text = String::from_utf8_lossy(&data).into_owned();
@@ -202,8 +203,8 @@ fn acl_of(user: &str) -> Vec<Acl> {
     acl
 }
 
-/// Returns the user in an ACL, or an empty string for the default ACL, which contains no user. Any other ACL becomes a
-/// string that matches no request.
+/// Returns the user in an ACL, or an empty string for the default ACL, which contains no user. For any other ACL,
+/// returns a string that no request uses as a user name.
 fn user_of(acl: &[Acl]) -> String {
     match acl {
         [user, _] if acl_of(&user.id) == acl => user.id.clone(),

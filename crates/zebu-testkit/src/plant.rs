@@ -106,7 +106,7 @@ fn sets(records: &[Record]) -> Vec<(i64, usize, String)> {
     sets
 }
 
-/// Returns the reply zxid, data zxid and record index of each successful read of this node.
+/// Returns the reply's zxid, the node's `mzxid` and the record index for each successful read of the node at `path`.
 fn reads(records: &[Record], path: &str) -> Vec<(i64, i64, usize)> {
     let mut reads = Vec::new();
     for (index, record) in records.iter().enumerate() {
@@ -420,8 +420,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // Nodes known to have held the lock, each with the zxid of the first child list in which its session saw that it
-    // was the holder.
+    // Nodes known to have held the lock. Each maps to the zxid of the first child list that showed the node's session
+    // that it held the lock.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

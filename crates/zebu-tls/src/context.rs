@@ -52,7 +52,8 @@ pub enum Use {
 pub struct TlsContext {
     settings: TlsSettings,
     purpose: Use,
-    /// Revocation list distribution points. `None` if the lists come from a file or are not used.
+    /// Distribution points from which certificate revocation lists are downloaded. `None` if the lists come from a file
+    /// or are not used.
     points: Option<Arc<Points>>,
     configs: RwLock<Arc<Configs>>,
     /// Servers for which a certificate name mismatch has already been logged.
@@ -67,8 +68,8 @@ struct Configs {
     trust: Option<Arc<Trust>>,
     accept: Option<Arc<ServerConfig>>,
     connect: Option<(ClientConfig, Arc<Trust>)>,
-    /// The period during which all local certificates are valid, and the path of their file. `None` if there is no
-    /// local certificate.
+    /// The period during which all of this side's own certificates are valid, and the path of their file. `None` if
+    /// this side has no certificate.
     validity: Option<(Validity, PathBuf)>,
 }
 
@@ -145,8 +146,8 @@ impl TlsContext {
         if let Some(trust) = &configs.trust {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             if let Err(error) = trust.confirm(certificates, Role::Client).await {
-                // Once the handshake is complete, the TLS library can no longer send an alert giving the reason. It can
-                // only signal that the connection is closing.
+                // The handshake is already complete, so the TLS library can no longer send an alert that says why the
+                // client was rejected. It can only signal that the connection is closing.
                 let _ = stream.shutdown().await;
                 return Err((TlsError::Handshake(error), stream.into_inner().0));
             }

@@ -30,7 +30,7 @@ pub enum TlsError {
     /// The settings cannot be used, for example because they leave no supported protocol version or cipher suite.
     #[error("{0}")]
     Unusable(String),
-    /// The peer does not speak TLS as configured, or is not trusted.
+    /// The handshake failed: the peer does not speak TLS, has incompatible TLS settings, or is not trusted.
     #[error("{}", describe(.0))]
     Handshake(#[source] io::Error),
     /// The peer's certificate cannot be read.

@@ -29,7 +29,7 @@ enum Position {
     Unknown,
 }
 
-/// Returns whether the name constraints of `issuer` permit all names in a certificate below it.
+/// Returns whether the name constraints of `issuer` permit all names in `certificate`, which is below it in the chain.
 pub(crate) fn permit(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let mut extensions = issuer.extensions().iter();
     let Some(extension) = extensions.find(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
@@ -175,7 +175,8 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
         None => false,
     };
-    // A wildcard such as `*.example.com` matches both `a.example.com` and names outside `a.example.com`.
+    // A wildcard name can be partly inside a constraint: `*.example.com` matches `a.example.com`, but also other hosts.
+    // The result is then `None` (undecidable).
     let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }

@@ -29,17 +29,17 @@ pub(crate) struct RawRecord<'a> {
 pub(crate) enum FileEnd {
     /// The file is empty or contains only preallocated zeros, because the server crashed before it wrote the header.
     NoHeader,
-    /// The last record is complete, and nothing follows except zeros or a flush mark. `offset` is the end of that
-    /// record, or of the header if there is no record. `batch_start` is the start of the last batch, if the file has a
-    /// flush mark.
+    /// The last record is complete, and nothing follows except zeros or a flush mark (the trailer that zebu writes
+    /// after each batch; see `mark.rs`). `offset` is the end of that record, or of the header if there is no record.
+    /// `batch_start` is the start of the last batch, if the file has a flush mark.
     Clean { offset: u64, batch_start: Option<u64> },
     /// A crash interrupted a write: the last record is incomplete, and no complete record follows it.
     Torn { offset: u64, problem: LogProblem },
 }
 
 impl FileEnd {
-    /// Adjusts the offset after `bytes` bytes were removed from earlier in the file. The start of the last batch
-    /// becomes unknown.
+    /// Returns this end position, adjusted for the removal of `bytes` bytes earlier in the file. The result no longer
+    /// records where the last batch starts.
     pub(crate) const fn after_removing(self, bytes: u64) -> Self {
         match self {
             Self::NoHeader => self,
@@ -74,8 +74,8 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // If `zebu.newest-log` is missing, no log file is known to have flush marks. A gap in a file with no flush mark
-        // is then treated as damage.
+        // If `zebu.newest-log` is missing, no log file is known to have flush marks. Unwritten sectors between the
+        // records of a file with no flush mark are then treated as damage.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -280,7 +280,7 @@ impl LogFileReader {
         }
     }
 
-    /// Returns a clean file end if `offset` is followed only by zeros and an optional flush mark.
+    /// Returns `FileEnd::Clean` if `offset` is followed only by zeros and an optional flush mark.
     fn clean_end(&self, offset: u64) -> Result<Option<FileEnd>, StoreError> {
         let data_end = self.end_of_data(offset)?;
         let mark = self.mark_before(data_end)?;
@@ -291,8 +291,8 @@ impl LogFileReader {
         }))
     }
 
-    /// Skips the partial write at `offset` if the rules permit it and the next transaction in sequence follows. Zxids
-    /// within an epoch have no gaps, so there can be no other transaction in between.
+    /// Skips a Java server's partial write at `offset` if `ReadRules::rejoins` is set and the next complete record has
+    /// the next expected zxid. Zxids within an epoch are consecutive, so no transaction can be lost this way.
     fn rejoin(&mut self, offset: u64) -> Result<bool, StoreError> {
         let is_java =
             self.rules.marked != Some(self.log.first) && self.mark_before(self.end_of_data(offset)?)?.is_none();

@@ -11,8 +11,8 @@ use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
 
-/// How many recent record positions are kept for detecting duplicates. Java ZooKeeper never repeats more than one
-/// synchronization's worth of records.
+/// How many recent record positions are kept for detecting duplicates. Java ZooKeeper never repeats more records than
+/// it receives in one synchronization with a leader.
 const REMEMBERED_RECORDS_MAX: usize = 65_536;
 
 /// Returns whether transaction `next` may follow `last` in a log: it must be either the next in the same epoch or the
@@ -101,8 +101,8 @@ impl LogIterator {
         Self::over(disk, vec![file], base, rules)
     }
 
-    /// Reads the transactions after `base` in `files`, which are sorted from oldest to newest. Ignores trailing files
-    /// that contain no records.
+    /// Creates an iterator over the transactions in `files` that come after the zxid `base`. The files must be sorted
+    /// from oldest to newest. Ignores trailing files that contain no records.
     pub(crate) fn over(
         disk: Arc<dyn Disk>,
         mut files: Vec<LogFile>,
@@ -245,8 +245,8 @@ impl LogIterator {
         if is_first && zxid != self.files[file].first {
             return Err(self.damage(found, LogProblem::Name(zxid)));
         }
-        // Skip requests that Java ZooKeeper could not decode. It logs them as failures, with the zxid of the previous
-        // transaction.
+        // Skip the record of a request that Java ZooKeeper could not decode. It logs such a request as a failure and
+        // reuses the zxid of the previous transaction.
         if self.last == Some(zxid) && is_failure(body) {
             return Ok(None);
         }

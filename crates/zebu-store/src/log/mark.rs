@@ -1,4 +1,5 @@
-//! Flush marks. Recovery uses them to distinguish an interrupted write from damage.
+//! Flush marks: short trailers that zebu writes after each batch of log records. Recovery uses them to distinguish an
+//! interrupted write from damage.
 //!
 //! If the power fails during a flush, any subset of the sectors of that write may have reached the disk, so complete
 //! records may follow a gap. In the log format, this gap looks the same as damage to acknowledged records, which must
@@ -31,7 +32,8 @@ const MAGIC: [u8; 8] = *b"zebuMark";
 /// Contents of a flush mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// Offset up to which the file was synced when the marked batch was written. All earlier bytes are durable.
+    /// Offset up to which the file had been synced when the batch ending in this mark was written. All earlier bytes
+    /// are durable.
     pub(super) batch_start: u64,
     /// End of the last record, which is also the start of the mark.
     pub(super) end: u64,

@@ -58,7 +58,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First zxid in the required log file.
     first: Zxid,
-    /// The log file is required only as long as `acceptedEpoch` has this value.
+    /// The epoch in `acceptedEpoch` when this marker was written. If that epoch changes, recovery no longer requires
+    /// the log file to exist.
     accepted: Option<Epoch>,
 }
 
@@ -80,8 +81,8 @@ impl ExpectedLog {
 }
 
 impl Shared {
-    /// Records in `zebu.newest-log` that the log file starting at `first` has flush marks. The log file must already be
-    /// durable.
+    /// Records in `zebu.newest-log` that the log file starting at zxid `first` has flush marks (see `mark.rs`). The log
+    /// file must already be durable.
     pub(super) fn note_newest_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_whole(
             &self.log_dir,

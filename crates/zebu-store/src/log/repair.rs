@@ -28,7 +28,8 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
         // the file would look damaged.
         file.sync_all()?;
         match file.write_at(&mark.encode(), offset) {
-            // A log may end without a mark, and a server must be able to start on a full disk.
+            // The disk is full, so omit the flush mark. A log is valid without one, and the server must still be able
+            // to start.
             Err(error) if is_out_of_space(&error) => file.set_len(offset)?,
             written => written?,
         }

@@ -16,8 +16,9 @@ use crate::{DiskFile, StoreError, layout};
 const PREALLOC_MARGIN_BYTES: u64 = 4096;
 /// Size at which buffered records are written to the file. This bounds the memory used by a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-/// Step size for zero-filling the log file ahead of the records. The first write into a step zeroes the rest of that
-/// step. Later writes within the step do not change the file's metadata, so they sync faster.
+/// Size of the chunks in which the log file is zero-filled ahead of the records (the "step" in the table below). The
+/// first write into a chunk zeroes the rest of that chunk. Later writes within the chunk do not change the file's
+/// metadata, so they sync faster.
 ///
 /// The table shows the median and 99th-percentile flush times in microseconds, for batches of 1 to 300 records of 166
 /// bytes each, measured on ext4 in a virtual machine. The first row is Java ZooKeeper's approach: it extends the file
@@ -32,8 +33,8 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// | 256 KiB | 112, 190 | 118, 260 | 141, 420 | 175, 570 |
 /// | 1 MiB | 115, 195 | 125, 200 | 142, 865 | 175, 945 |
 const ZERO_STEP_BYTES: u64 = 256 << 10;
-/// Size of the first zero-fill step in a log file. It is smaller because the first write also has to wait for the file
-/// to be created.
+/// Size of the first zero-filled chunk in a log file. It is smaller than later chunks because the first write also has
+/// to wait for the file to be created.
 const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
 
 /// Appends transactions to the end of the log.

@@ -336,8 +336,8 @@ impl State {
         let inode = *self.names.entry(path.into()).or_insert(self.next_inode);
         self.next_inode = self.next_inode.max(inode + 1);
         if self.durable_names.get(path.as_os_str()) != Some(&inode) {
-            // The file may have been renamed. Make all changes to names durable: if only the new name were durable, the
-            // file would have both names after a crash.
+            // The file may have been renamed, so make all pending creations, renames and removals durable. If only the
+            // new name were durable, the file would have both names after a crash.
             self.keep_names(u64::MAX, |_| true);
             self.durable_names.insert(path.into(), inode);
         }
@@ -410,7 +410,7 @@ impl State {
         self.name_changes.push(change);
     }
 
-    /// Makes the first `count` name changes selected by `chosen` durable.
+    /// Makes the first `count` pending directory changes (creations, renames and removals) that match `chosen` durable.
     fn keep_names(&mut self, mut count: u64, chosen: impl Fn(&NameChange) -> bool) {
         let mut left = Vec::new();
         for change in std::mem::take(&mut self.name_changes) {

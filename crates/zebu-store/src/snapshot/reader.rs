@@ -132,7 +132,7 @@ enum Step {
     Last(Result<(), SinkError>),
 }
 
-/// Size of a snapshot's last-zxid section, including its seal.
+/// Size of the optional last-zxid section at the end of a snapshot, including the checksum and end mark that follow it.
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
 
 /// A snapshot's uncompressed bytes and their checksum.
@@ -270,7 +270,8 @@ impl Stream<'_> {
         }
     }
 
-    /// Verifies the seal at the cursor: its checksum must match all bytes before it.
+    /// Verifies the checksum and end mark (together, the "seal") at the cursor. The checksum must match all bytes
+    /// before it.
     fn seal(&mut self) -> Result<(), StoreError> {
         while self.filled - self.read < SEAL_BYTES {
             if !self.fill()? {

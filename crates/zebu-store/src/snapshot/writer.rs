@@ -90,8 +90,8 @@ impl SnapshotWriter {
             .map_err(|error| StoreError::io("write", &self.temporary, error))
     }
 
-    /// Writes the sections that follow the nodes, syncs the file, and gives it its final name. Omits the last zxid if
-    /// [`crate::StoreOptions::write_last_zxid_section`] is off.
+    /// Writes the optional digest and last zxid that follow the nodes, syncs the file, and gives it its final name.
+    /// Omits the last zxid if [`crate::StoreOptions::write_last_zxid_section`] is off.
     ///
     /// # Errors
     /// If the disk fails. The snapshot can then no longer be completed. Older snapshots and the log are not affected.
@@ -132,7 +132,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Writes the sections that follow the nodes, then syncs the file. Returns the file's length.
+    /// Writes the optional digest and last zxid that follow the nodes, then syncs the file. Returns the file's length.
     fn complete(&mut self, sections: Sections) -> Result<u64, StoreError> {
         self.seal()?;
         if let Some(digest) = sections.digest {

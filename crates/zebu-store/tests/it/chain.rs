@@ -80,8 +80,8 @@ fn a_new_epoch_must_begin_with_its_first_transaction() {
     assert_eq!(bench.damage().problem, LogProblem::Gap(Zxid(EPOCH + 2)));
 }
 
-/// A Java server received its leader's tree, and was killed while overwriting that file with a new snapshot. The tree's
-/// transactions are not in any log.
+/// A Java server saved its leader's tree as a snapshot, and was killed while overwriting that file with a new snapshot.
+/// The tree's transactions are not in any log.
 #[test]
 fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     let unfinished = |zxids: &[i64]| {
@@ -433,10 +433,11 @@ fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
             bench.put(&name, &vec![1; len]);
         }
         bench.change(&name, |bytes| bytes.truncate(len / 2));
-        // The server had acknowledged this tree, which came from its leader.
+        // `currentEpoch` shows that the server had acknowledged this snapshot from its leader, so recovery must fail.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
-        // A new Java member was interrupted while receiving this tree. Its first snapshot was never synced.
+        // A new Java member was interrupted while receiving this snapshot from its leader. The member's initial
+        // `snapshot.0` was never synced, so it is empty.
         bench.put("currentEpoch", b"0");
         bench.put("snapshot.0", b"");
         assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(0));
@@ -572,7 +573,7 @@ fn a_directory_is_not_trusted_while_it_is_refilled() {
     refill(Some(5));
     follow(6);
     assert!(trusted());
-    // The operator starts a new ensemble from this data.
+    // The operator creates the `initialize` marker file to start a new ensemble from this data.
     refill(Some(7));
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     assert!(trusted() && trusted());

@@ -22,7 +22,8 @@ fn with_incomplete_record(rest: usize) -> Bench {
 
 #[test]
 fn an_incomplete_record_is_removed_although_the_disk_is_full() {
-    // The first four bytes of the record are zeros, which look like unused space, so begin with five bytes.
+    // The first four bytes of a record are zeros, which look like unused space, so the shortest incomplete record to
+    // test has five bytes.
     for rest in 5..60 {
         let bench = with_incomplete_record(rest);
         bench.disk.set_capacity(Some(bench.disk.used_bytes()));

@@ -21,7 +21,7 @@ fn java_start(disk: &SimDisk, options: &StoreOptions) -> Result<(Seen, ServerSta
 }
 
 /// Creates a follower in epoch 2. Its history contains transactions 1 to 10 of epoch 1 and 1 to 30 of epoch 2, with
-/// snapshots in between. It has just accepted the leader of epoch 7.
+/// snapshots in between. It has just accepted epoch 7 from a new leader.
 fn follower(seed: u64, options: &StoreOptions) -> (SimDisk, Store) {
     let disk = SimDisk::new(seed);
     disk.set_tear(Tear::Prefix);

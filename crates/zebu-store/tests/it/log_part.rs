@@ -16,7 +16,7 @@ fn bench() -> Bench {
     bench
 }
 
-/// Reads the log from `after` to `until`. Returns the preceding transaction along with the transactions read.
+/// Reads the log from `after` to `until`. Returns the zxid that precedes this range, and the zxids in it.
 fn part(bench: &Bench, after: i64, until: i64, bytes_max: u64) -> Option<(i64, Vec<i64>)> {
     let part = bench.open().log_part(Zxid(after), Zxid(until), bytes_max).unwrap()?;
     let zxids = part.records.iter().map(|(zxid, _)| zxid.0).collect();

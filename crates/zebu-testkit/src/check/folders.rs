@@ -99,7 +99,7 @@ pub(super) fn paths(history: &mut History<'_>) -> Paths {
     paths
 }
 
-/// A change to a folder's children, or an observation of them. A folder is a node with children.
+/// A change to the children of a parent node (called a "folder" here), or a reply that reveals something about them.
 enum Change<'a> {
     Made(&'a str),
     Gone(&'a str),
@@ -124,7 +124,7 @@ impl Change<'_> {
     }
 }
 
-/// Everything that the history reveals about one folder.
+/// Everything that the history reveals about one parent node and its children.
 #[derive(Default)]
 struct Folder<'a> {
     changes: Vec<(i64, Change<'a>)>,
@@ -132,8 +132,8 @@ struct Folder<'a> {
     open_creates: i64,
 }
 
-/// Compares every child list with the known nodes. Each discrepancy is recorded under its node in `lives`, to be
-/// checked later.
+/// Compares every child list with the children known to exist at its zxid. Each discrepancy is added to the affected
+/// node's entry in `lives`, to be checked later.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -211,7 +211,7 @@ pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives)
     }
 }
 
-/// The state of a folder while its changes are replayed in order.
+/// The state of a parent node while the changes to its children are replayed in order.
 struct Walk<'a, 'b> {
     history: &'a History<'b>,
     name: &'a str,
@@ -299,8 +299,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks the number of children created so far. Any excess over the known creates must be covered by unanswered
-    /// creates.
+    /// Checks `created`, the total number of children created so far according to a reply. If it exceeds the number of
+    /// known creates, there must be enough unanswered creates to explain the difference.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

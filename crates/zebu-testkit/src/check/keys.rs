@@ -32,7 +32,8 @@ pub(super) fn resolve(history: &mut History<'_>, paths: &Paths) {
         else {
             continue;
         };
-        // Skip null data, which does not identify its writer, and the servers' own nodes, which no request writes.
+        // Skip null data, which does not identify the request that wrote it. Also skip the nodes that the servers
+        // manage themselves, since no request writes them.
         if value == NULL || is_of_servers(path) {
             continue;
         }
@@ -396,8 +397,8 @@ struct Life<'a, 'b> {
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The last version confirmed by a reply. An unanswered set that produced a later version may have run at any point
-    /// before the next confirmed version.
+    /// The last data version confirmed by a reply. Any later version comes from an unanswered `setData`, which may have
+    /// been executed at any point before the next version that a reply confirms.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -516,8 +517,8 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // An unanswered write cannot explain a mismatch with the data that was read: the data identifies the write, so
-        // its zxid is already known.
+        // The data that was read must match the known state exactly. An unanswered write cannot explain a mismatch: the
+        // data identifies the write that stored it, so that write's zxid is already known.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -532,8 +533,8 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Checks the Stat from a reply that does not contain the node's data. Unanswered sets may explain a higher
-    /// version.
+    /// Checks the Stat from a reply that does not contain the node's data. A version higher than expected is accepted
+    /// if unanswered `setData` requests can explain it.
     fn see(&mut self, event: &Event, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         self.advance_to(event, stat.version);
@@ -641,7 +642,8 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Checks that the node has reached this version (−1 for any). Unanswered sets may explain missing versions.
+    /// Advances the node to this version (−1 matches any). Each version in between must be explained by an unanswered
+    /// `setData` request.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;

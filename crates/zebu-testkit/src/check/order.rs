@@ -101,8 +101,8 @@ fn stats_agree(history: &mut History<'_>) {
     }
 }
 
-/// Checks that each write's zxid is higher than any zxid received by any client before the write was sent. Likewise, a
-/// refused write must not have been evaluated against a state older than those zxids.
+/// Checks that each write's zxid is higher than every zxid that clients had received before the write was sent. If the
+/// write was refused, the zxid in its reply must be at least as high as those zxids.
 fn real_time(history: &mut History<'_>) {
     let records = history.records;
     let answered = Answered::new(records, |_| true);

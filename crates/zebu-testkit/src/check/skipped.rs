@@ -12,7 +12,7 @@ use super::{History, Property};
 use crate::client::{Mode, Stat};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// Writes that increment the same counter on a node, such as its version.
+/// Writes that increment the same counter on a node: either its data version or its number of children created.
 #[derive(Default)]
 struct Count {
     /// Zxids of the writes that were executed.
@@ -38,8 +38,8 @@ pub(super) fn check(history: &mut History<'_>) {
     let lasting = Lasting::new(history);
     let mut sets: BTreeMap<&str, Count> = BTreeMap::new();
     let mut creates: BTreeMap<&str, Count> = BTreeMap::new();
-    // For each connection, the zxid of the executed write that follows the current record. The loop visits the records
-    // in reverse order.
+    // For each connection, the zxid of the next executed write after the current record. The loop visits the records in
+    // reverse order.
     let mut next: BTreeMap<(u32, u32), i64> = BTreeMap::new();
     for (index, record) in records.iter().enumerate().rev() {
         let connection = (record.client, record.connection);

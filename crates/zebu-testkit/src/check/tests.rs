@@ -37,8 +37,8 @@ fn histories_of_a_right_store_check_out() {
     assert!(events > 0, "no event came");
 }
 
-/// Plants a violation in correct histories generated from several seeds. The checker must find it in every history
-/// where it could be planted.
+/// Inserts a violation into correct histories generated from several seeds. The checker must find it in every history
+/// where it could be inserted.
 fn is_found(plant: Plant) {
     let mut placed = 0;
     for seed in 100..112 {

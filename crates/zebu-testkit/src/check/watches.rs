@@ -18,7 +18,7 @@ enum Kind {
 /// Zxids of all changes to each path, with separate entries for its data and its child list.
 type Changes<'a> = BTreeMap<(Kind, &'a str), Vec<i64>>;
 
-/// A session's watches, each with the zxid of the state it was set on.
+/// A session's watches, each with the zxid at which it was set.
 type Watches<'a> = BTreeMap<(Kind, &'a str), i64>;
 
 /// Checks that every session received exactly the expected watch events. Returns the number of events.

@@ -408,8 +408,8 @@ impl Op {
                 version,
             } => {
                 for text in [joining, leaving, members] {
-                    // A missing string is encoded as null, just like null data. An empty string would mean something
-                    // different.
+                    // Encode `None` as null, just like null node data. To the server, an empty string would mean
+                    // something different.
                     out.buffer(text.as_deref().map(str::as_bytes));
                 }
                 out.long(*version);

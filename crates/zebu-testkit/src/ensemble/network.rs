@@ -30,12 +30,12 @@ pub struct Cut {
     pub to: End,
 }
 
-/// One end of a cut: the packets' sender or receiver.
+/// The sender or receiver of the packets that a `Cut` drops.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients. Only their connections to the host at the other end of the cut are affected.
+    /// All clients. The `Cut` affects only their connections to the one host that it names.
     Clients,
 }
 
@@ -48,8 +48,8 @@ impl Cut {
         }
     }
 
-    /// Returns the cuts that isolate the hosts in `some` from all others, in both directions. `count` is the total
-    /// number of hosts.
+    /// Returns the packet-dropping rules that isolate the hosts in `some` from all others, in both directions. `count`
+    /// is the total number of hosts.
     pub fn around(some: &[usize], count: usize) -> BTreeSet<Self> {
         let mut cuts = BTreeSet::new();
         for inside in some {
@@ -61,7 +61,7 @@ impl Cut {
         cuts
     }
 
-    /// Returns the cut that drops a host's replies to its clients. The clients' requests still arrive.
+    /// Returns the rule that drops a host's replies to its clients. The clients' requests still arrive.
     pub fn answers_of(host: usize) -> Self {
         Self {
             from: End::Host(host),
@@ -140,8 +140,9 @@ impl Network {
             let file = format!("/proc/sys/net/ipv4/{file}");
             fs::write(&file, value).with_context(|| format!("cannot write {file}"))?;
         }
-        // Give the local-address rule a lower priority than the rules that cut links. By default it has the highest, so
-        // packets to the clients, which run in this namespace, could not be blocked.
+        // Give the `lookup local` routing rule a lower priority than the rules that drop packets. By default it has the
+        // highest priority, which would make it impossible to block packets to the clients, since they run in this
+        // namespace.
         batch(
             None,
             "link set lo up\nrule add pref 200 lookup local\nrule del pref 0 lookup local\n",
@@ -192,7 +193,7 @@ impl Network {
         &self.cuts
     }
 
-    /// Replaces the current cuts with `cuts`.
+    /// Replaces the current packet-dropping rules with `cuts`.
     ///
     /// # Errors
     /// If the rules cannot be changed.
@@ -211,7 +212,7 @@ impl Network {
         Ok(())
     }
 
-    /// Removes all cuts.
+    /// Removes all packet-dropping rules, which restores full connectivity.
     ///
     /// # Errors
     /// If the rules cannot be changed.

@@ -240,7 +240,8 @@ impl Client {
         self.data_watches.contains(CONFIG)
     }
 
-    /// Switches to the server list in `text`. Records a violation if it is older than the last list the client read.
+    /// Switches to the server list in `text`. Records a violation if that list is empty, or older than the previous one
+    /// that this client saw.
     pub fn follow(&mut self, text: &str) {
         let address = |line: &str| {
             let (server, rest) = line.strip_prefix("server.")?.split_once('=')?;
@@ -416,7 +417,8 @@ impl Client {
             }
             held.is_closing |= *request == Request::Close;
             outcomes.push(outcome.clone());
-            // Closing a session that only one server knows about creates no transaction, so do not record it.
+            // Do not record the closing of a local session (one that only a single server knows about), because it
+            // creates no transaction.
             if *request == Request::Close && !held.is_global {
                 continue;
             }

@@ -28,7 +28,7 @@ pub const PROPERTIES: [(&str, &str); 2] = [
     ("znode.container.checkIntervalMs", "500"),
 ];
 
-/// Parents of the nodes that clients create. [`LOCKED`] is an exception: it never has children.
+/// Top-level nodes under which clients create their nodes. [`LOCKED`] is also listed, although it never has children.
 const FOLDERS: [&str; 7] = [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN];
 /// Lowest client id used for readers, which are clients that read a server's entire tree.
 const READERS: u32 = 1000;
@@ -146,7 +146,7 @@ impl Load {
         Ok(())
     }
 
-    /// Calls `happen` while all clients are sending requests, and then stops the clients.
+    /// Runs the `happen` callback while all clients are sending requests, and then stops the clients.
     ///
     /// # Errors
     /// If `happen` fails or a client panics.
@@ -205,9 +205,10 @@ impl Load {
         complaints.map(violation).collect()
     }
 
-    /// Closes all client sessions except the first `open`, waits for the servers to delete ephemeral, TTL and container
-    /// nodes, and reads each server's entire tree. Returns the ids of the sessions left open, plus a violation for each
-    /// node that should have been deleted and each session that should have expired.
+    /// Ends the run: leaves the sessions of the first `open` clients open, closes all the others, waits for the servers
+    /// to delete ephemeral, TTL and container nodes, and reads each server's entire tree. Returns the ids of the
+    /// sessions left open, plus a violation for each node that should have been deleted and each session that should
+    /// have expired.
     ///
     /// # Errors
     /// If a server does not reply.

@@ -21,7 +21,7 @@ pub const EPHEMERALS: &str = "/e";
 pub const LOCK: &str = "/lock";
 /// A node that only the lock holder may write.
 pub const LOCKED: &str = "/locked";
-/// Parent of a mix of all node kinds, which may have children of their own.
+/// Parent of each client's own nodes. They use a mix of all create modes, and may have children themselves.
 pub const OWN: &str = "/o";
 
 /// Users that appear in ACLs. At the start of a test run, each user's ACL is set permanently on one of the
@@ -63,7 +63,7 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the session that `ephemerals` and `litters` refer to.
+    /// Id of the session that the `ephemerals` and `litters` fields describe.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock queue.
@@ -388,7 +388,7 @@ impl Worker {
     /// Deletes all of this client's nodes from the lock queue. Nodes can be left over when the reply to a create or
     /// delete is lost.
     fn tidy(&mut self) {
-        // Send a `sync` first. An outdated child list may lack a node whose creation was not acknowledged.
+        // Send a `sync` first. Otherwise the child list may be stale, and miss a node whose create reply was lost.
         self.send(&[Request::Sync]);
         let Some(names) = self.list(LOCK) else { return };
         let own = names.iter().filter(|name| self.client.made(name));
