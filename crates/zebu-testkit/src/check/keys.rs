@@ -642,8 +642,8 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Advances the node to this version (−1 matches any). Each version in between must be explained by an unanswered
-    /// `setData` request.
+    /// Advances the node to this version (−1 matches any). Reports a violation if the node is already past it, or if
+    /// there is no unanswered `setData` request to explain each version increase.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;
