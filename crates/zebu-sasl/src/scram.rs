@@ -137,7 +137,7 @@ impl Verifier {
 pub(crate) struct Offer {
     /// The name that the client sent.
     user: String,
-    /// Whether the client wants to act as another user.
+    /// Whether the client asked to act as a different user (an authorization id other than its own name).
     is_other_user: bool,
     /// The expected start of the client's final message: the header from its first message, followed by both nonces.
     expected: String,
@@ -152,8 +152,8 @@ pub(crate) fn challenge(keys: &Keys, token: &[u8]) -> Result<(Vec<u8>, Offer), S
     offer(token, &nonce, |user| (keys.salt(&prepared(user)).to_vec(), ITERATIONS))
 }
 
-/// Returns the reply to the client's first message. `salt` returns the salt and the number of iterations for a user
-/// name.
+/// Returns the reply to the client's first message. The `salt` callback looks up the salt and iteration count for a
+/// user name.
 fn offer(token: &[u8], nonce: &str, salt: impl FnOnce(&str) -> (Vec<u8>, u32)) -> Result<(Vec<u8>, Offer), SaslError> {
     let message = text(token)?;
     let parts = message.split_once(',').and_then(|(binding, rest)| {

@@ -17,7 +17,7 @@ use crate::thread::PanicGuard;
 /// Interval between attempts to open a client port that is in use.
 const CLIENT_PORT_AGAIN: Duration = Duration::from_secs(1);
 
-/// The threads that receive a port's new connections.
+/// Where a port sends its new connections.
 pub(crate) enum Route {
     /// The port accepts only plain text, so new connections go directly to the threads that serve clients.
     Plain(Arc<InTurn<Accepted>>),

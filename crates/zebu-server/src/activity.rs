@@ -194,8 +194,7 @@ pub(crate) fn all() -> Option<Vec<Busy>> {
     Some(all)
 }
 
-/// Returns how long a thread has been busy with `activity`, in milliseconds. If several threads are, returns the
-/// longest time.
+/// Returns the longest time that any thread has currently been busy with `activity`, in milliseconds.
 pub(crate) fn longest_ms(activity: Activity) -> Option<u64> {
     let busy = all()?.into_iter().filter(|busy| busy.activity == activity.text());
     busy.filter_map(|busy| busy.for_ms).max()

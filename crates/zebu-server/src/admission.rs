@@ -1,5 +1,5 @@
-//! Limits the number of connections per port and per client address on each port, and keeps it within the available
-//! file descriptors.
+//! Limits the number of connections to each port, both in total and per client address. Also keeps connections from
+//! using up all file descriptors.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use crate::config::Limits;
 
 /// Number of file descriptors reserved for files. The server needs about a dozen: for the current and next log files, a
-/// snapshot, their directories, the small files stored alongside, and files read by four-letter words (one at a time
-/// per word).
+/// snapshot, their directories, the small files in those directories, and the files that four-letter commands read (one
+/// at a time per command).
 const DESCRIPTORS_OF_FILES: u64 = 16;
 /// Number of file descriptors reserved for connections from other servers. The same number is reserved for HTTP
 /// connections; see [`User`].
@@ -94,11 +94,11 @@ impl Drop for Place {
     }
 }
 
-/// The kinds of peer, in descending order of importance. Every kind but the last has a reserve of file descriptors that
-/// less important kinds cannot use.
+/// The kinds of peer that connect to this server, most important first. Every kind but the last has a reserve of file
+/// descriptors that less important kinds cannot use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum User {
-    /// Another server. Without these connections, the ensemble has no leader.
+    /// Another ensemble member. Without connections between its members, the ensemble cannot have a leader.
     Server,
     /// An HTTP client, for example a health probe that decides whether this server is restarted.
     Http,

@@ -1,4 +1,4 @@
-//! The applied state, which is used to serve reads.
+//! The state that results from all transactions applied so far. Reads are served from this state.
 
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,7 +7,7 @@ use parking_lot::RwLock;
 use zebu_node::Replica;
 use zebu_tree::Tree;
 
-/// The applied state and its lock, with a generation number for its tree.
+/// The replica (the result of all transactions applied so far) behind a lock, plus a generation number for its tree.
 pub(crate) struct Applied {
     replica: RwLock<Replica>,
     tree_generation: AtomicU64,
@@ -22,7 +22,7 @@ impl Applied {
     }
 
     /// Returns the tree's generation number, which changes whenever the tree is replaced. Call this with the replica
-    /// locked. Work started on one generation cannot continue on a later one.
+    /// locked. Work that releases the lock between steps must not continue if the number has changed.
     pub(crate) fn tree_generation(&self) -> u64 {
         self.tree_generation.load(Ordering::Acquire)
     }

@@ -34,8 +34,8 @@ const READ_BYTES: usize = 128 << 10;
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection checks whether enough memory is free for a large reply that is being held back.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// After a read of this many bytes, the connection yields to the others before reading again. A client that sends
-/// nonstop can therefore hold its thread for only a few thousand requests.
+/// After a read of at least this many bytes, the connection yields to other connections before reading again. A client
+/// that sends nonstop can therefore occupy the thread for only a few thousand requests at a time.
 const MUCH_BYTES: usize = 64 << 10;
 /// The buffer of unhandled bytes grows by doubling. It is shrunk if its capacity is at least this many times its
 /// length.
@@ -66,9 +66,10 @@ struct Incoming {
     requests: Requests,
     /// Bytes not yet handled: an incomplete frame, or complete frames that have to wait.
     kept: Vec<u8>,
-    /// Length of `kept` that is currently counted toward the memory limits.
+    /// Number of bytes in `kept` that are currently counted toward the memory limits.
     reported_kept: usize,
-    /// Memory for the first frame in `kept`. `None` if the frame is small, or only a small part of it has arrived.
+    /// Memory reservation for the first frame in `kept`. `None` if the frame is small, or only a small part of it has
+    /// arrived.
     room: Option<Box<Room>>,
     /// Whether the last read was so large that more data may be waiting. If so, other connections should be served
     /// first.
@@ -115,8 +116,9 @@ impl Client {
         PanicGuard::new(&self.shared)
     }
 
-    /// Serves the client until the connection is closed. This future and [`Client::wait`] contain only the common path.
-    /// All other paths are boxed, so idle connections do not reserve memory for them.
+    /// Serves the client until the connection is closed. The futures of this function and [`Client::wait`] hold only
+    /// the state of the common code path. Futures for all other paths are boxed, so they take no memory on idle
+    /// connections.
     pub(crate) async fn run(&mut self) {
         let mut flow = match &self.conn.records {
             None => Flow::Read,
@@ -165,7 +167,7 @@ impl Client {
     }
 
     /// Waits until there are bytes to read (if `wants_bytes`), the socket accepts more output (if `is_blocked`), or the
-    /// node or the stopping server wakes the connection. Returns `None` if nothing was read.
+    /// connection is woken by the node thread or by server shutdown. Returns `None` if nothing was read.
     async fn wait(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let is_held_back = self.incoming.awaits_room()
             || self.incoming.requests.waits_for_others()
@@ -224,7 +226,8 @@ impl Client {
         self.conn.outbox.release();
     }
 
-    /// Writes pending output. Returns `true` if the socket is full, or if other connections are due a turn.
+    /// Writes pending output. Returns `true` if writing stopped early, either because the socket's send buffer is full
+    /// or to let other connections run.
     fn write(&self) -> bool {
         let flushed = self.conn.outbox.flush(&self.shared.limits);
         if flushed == Flushed::Broken {
@@ -263,8 +266,8 @@ impl Client {
     }
 
     /// Handles the requests still in the socket after a failed write. A client may close its session and disconnect
-    /// without waiting for the reply. If it leaves events unread, its operating system resets the connection, but the
-    /// requests it sent can still be read.
+    /// without waiting for the reply. If it leaves watch events unread, its operating system resets the connection, but
+    /// the server can still read the requests that were sent.
     async fn read_rest(&mut self, mut flow: Flow) {
         let handling = async {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
@@ -330,8 +333,8 @@ impl Incoming {
         Flow::Closed
     }
 
-    /// Returns whether a paused connection can resume: either the client has read enough replies, or the pause was only
-    /// to let other connections run.
+    /// Returns whether a paused connection can resume: either the client has drained enough of its pending replies, or
+    /// the connection paused only to let other connections run.
     fn may_go_on(&self) -> bool {
         self.conn.is_choked.load(Ordering::Acquire) && self.shared.limits.may_answer(self.conn.outbox.len())
     }
@@ -417,8 +420,9 @@ impl Incoming {
         }
     }
 
-    /// Returns the maximum number of bytes to read from the socket. Under memory pressure from unhandled requests, the
-    /// connection reads only the rest of its first frame, or as much as is allowed without a reservation.
+    /// Returns the maximum number of bytes to read from the socket. While unhandled requests use a lot of memory, the
+    /// connection reads only the rest of its first frame if memory is reserved for it, or otherwise only the small
+    /// amount that needs no reservation.
     fn read_bytes_max(&self) -> usize {
         if !self.shared.limits.is_crowded() {
             return READ_BYTES;
@@ -462,7 +466,7 @@ async fn discard(read_half: &mut OwnedReadHalf) -> bool {
     .await
 }
 
-/// Like [`read`], but first waits for the memory that the next frame needs.
+/// Like [`read`], but first waits until memory is reserved for the next frame, if it needs a reservation.
 async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
     incoming.wait_for_room().await;
     read(read_half, conn, incoming).await
@@ -585,8 +589,8 @@ mod tests {
         server.stop();
     }
 
-    /// If a client closes its session and disconnects with events unread, its operating system resets the connection.
-    /// The server must still handle the request to close the session.
+    /// If a client closes its session and disconnects with watch events unread, its operating system resets the
+    /// connection. The server must still handle the request to close the session.
     #[test]
     fn requests_that_have_arrived_are_handled_after_a_write_has_failed() {
         let dir = tempfile::tempdir().unwrap();

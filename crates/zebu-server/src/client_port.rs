@@ -15,14 +15,14 @@ use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
-/// How long a client may be kept waiting during data loading before it is turned away. Most servers finish loading
-/// sooner, and so turn no one away.
+/// How long a client may be kept waiting while the server loads its data, before its connection is closed. Most servers
+/// finish loading sooner, so they never close a connection for this reason.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// How long a connection may stay silent while the server loads its data.
+/// How long a new connection may stay open without sending anything while the server loads its data.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Maximum number of silent connections kept open while the server loads its data. At the limit, a new connection
-/// evicts the oldest.
+/// Maximum number of connections that are kept open without having sent anything while the server loads its data. At
+/// the limit, a new connection evicts the oldest.
 const SILENT_MAX: usize = 64;
 
 /// The open client ports. At least one is open.
@@ -107,7 +107,7 @@ impl ClientPorts {
 
 /// If a four-letter word has arrived on a new connection, answers it. Returns `false` if nothing has arrived yet.
 fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
-    // Read past the word, because closing a socket with unread bytes could discard the answer.
+    // Read more than the four letters, because closing a socket with unread bytes could discard the answer.
     let mut received = [0; 64];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
     let word = match read {

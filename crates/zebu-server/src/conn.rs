@@ -41,8 +41,8 @@ pub(crate) struct Conn {
     /// Whether the connection's task is waiting, either for `in_flight` to reach zero or for other connections to free
     /// up shared capacity.
     pub(crate) is_paused: AtomicBool,
-    /// Whether the connection is paused, either until the client has read more replies, or to let other connections
-    /// run.
+    /// Whether the connection is paused, either until the client has drained more of its pending replies, or to let
+    /// other connections run.
     pub(crate) is_choked: AtomicBool,
     /// Counts this client's large requests in flight.
     pub(crate) large: LargeShare,
@@ -55,8 +55,8 @@ pub(crate) struct Conn {
     awaits_session_until: AtomicU64,
     /// Total bytes written to the socket as of the last periodic check for stalled clients.
     looked_at: AtomicU64,
-    /// Whether the client seemed stalled at the last periodic check: output was waiting, but almost none of it had been
-    /// read.
+    /// Whether the client seemed stalled at the last periodic check: output was pending, but the client had accepted
+    /// almost none of it.
     had_stalled: AtomicBool,
     /// Whether the connection is paused until other connections use less memory for requests or replies.
     pub(crate) awaits_room: AtomicBool,
@@ -70,11 +70,11 @@ pub(crate) struct Conn {
     had_paused: AtomicBool,
 }
 
-/// What a client has read since the last periodic check.
+/// How much output a client has accepted since the last periodic check for stalled clients.
 pub(crate) struct Progress {
-    /// Number of bytes that the socket has accepted.
+    /// Number of bytes written to the socket since the last check.
     pub(crate) bytes: u64,
-    /// Whether the client has stalled: it read almost none of its pending output in each of the last two check
+    /// Whether the client has stalled: it accepted almost none of its pending output in each of the last two check
     /// intervals.
     pub(crate) has_stalled: bool,
 }
@@ -185,14 +185,15 @@ impl Conn {
         }
     }
 
-    /// Calls `visit` for each value that the unsent replies share with the tree.
+    /// Calls `visit` for each node value that an unsent reply references instead of holding its own copy.
     pub(crate) fn each_shared(&self, visit: impl FnMut(&Value)) {
         if self.outbox.each_shared(visit) {
             self.wake.notify_one();
         }
     }
 
-    /// Returns what the client has read since the last periodic check. Call this once per check.
+    /// Returns how much output the client has accepted since the last periodic check for stalled clients. Call this
+    /// once per check.
     pub(crate) fn progress(&self) -> Progress {
         let written = self.outbox.written();
         let bytes = written - self.looked_at.swap(written, Ordering::Relaxed);
@@ -222,7 +223,8 @@ impl Conn {
         (until > 0).then_some(Millis(until))
     }
 
-    /// Records that the socket accepts no more output. The socket may still contain the client's last requests.
+    /// Records that a write to the socket has failed. The client's last requests may still be waiting to be read from
+    /// the socket.
     pub(crate) fn output_failed(&self) {
         self.has_no_output.store(true, Ordering::Release);
         self.wake.notify_one();

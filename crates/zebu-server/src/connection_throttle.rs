@@ -63,8 +63,8 @@ impl ConnectionThrottle {
         Self(bucket)
     }
 
-    /// Decides whether to admit a handshake and, if so, charges it to the bucket. Returns the number of tokens needed
-    /// to refill the bucket, or `None` if the handshake is refused.
+    /// Decides whether to admit a handshake and, if so, takes its tokens from the bucket. Returns how many tokens the
+    /// bucket is short of being full, or `None` if the handshake is refused.
     pub(crate) fn admit(&self, wanted: Wanted, now: Millis) -> Option<u64> {
         match &self.0 {
             Some(bucket) => bucket.lock().admit(wanted, now),

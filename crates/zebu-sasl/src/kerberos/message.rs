@@ -238,7 +238,7 @@ sequence! {
         "4" => microseconds: i32,
         "5" => time: GeneralizedTime,
         "6" => subkey: Option<KeyValue>,
-        /// A 32-bit number. Some clients encode large numbers as negative ones.
+        /// The 32-bit sequence number. Stored as `i64` because some clients encode large values as negative numbers.
         "7" => sequence: Option<i64>,
         "8" => authorization: Option<Any>,
     }

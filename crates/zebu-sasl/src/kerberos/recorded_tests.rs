@@ -88,7 +88,8 @@ fn recorded_clients_are_recognized() {
                 None => done(),
             };
             let step = exchange.step_at(token, recording.time).unwrap();
-            // The server's proof is encrypted and begins with random bytes, so compare only its length.
+            // The token in which the server proves its identity contains encrypted random bytes, so compare only its
+            // length.
             if let (Step::Challenge(sent), 0x60) = (&step, recording.server.get(index).map_or(0, |token| token[0])) {
                 assert_eq!(sent.len(), recording.server[index].len(), "{name}");
             } else {
@@ -113,7 +114,8 @@ fn clock_skew_is_refused_with_the_difference() {
     );
 }
 
-/// A flipped bit may go unnoticed in a field that is not signed. Any other flipped bit must make the exchange fail.
+/// Flipping a bit in a token must make the exchange fail, unless the bit is in a field that is not signed. Even then,
+/// the client's name must not change.
 #[test]
 fn changed_token_never_gives_another_name() {
     let recording = Recording::read(NAMES[0]);

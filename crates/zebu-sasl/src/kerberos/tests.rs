@@ -134,7 +134,7 @@ fn client_without_a_key_is_told_what_the_keytab_has() {
     );
 }
 
-/// Returns the service's error on rejecting a ticket that `kdc` issued to `bob`.
+/// Returns the error with which the service rejects a ticket that `kdc` issued to `bob`.
 fn refusal_of(kdc: &TestKdc) -> String {
     let (bob, service) = (principal("bob"), principal("zookeeper/localhost"));
     let key = Key::random(EncryptionType::Aes256Sha1).unwrap();

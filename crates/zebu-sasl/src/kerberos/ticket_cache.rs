@@ -72,8 +72,8 @@ fn principal(reader: &mut Reader<'_>) -> Option<Principal> {
     })
 }
 
-/// Reads one credential. The inner `None` means that zebu cannot use the entry, for example because it is a setting
-/// that MIT's library stored as a credential.
+/// Reads one credential. Returns `Some(None)` if zebu cannot use the entry, for example because it is a setting that
+/// MIT's library stored as a credential.
 fn credential(reader: &mut Reader<'_>, is_newest: bool) -> Option<Option<Credential>> {
     let client = principal(reader)?;
     let server = principal(reader)?;

@@ -115,7 +115,8 @@ pub(crate) fn unwrap(key: &Key, from: Side, token: &[u8]) -> Result<Vec<u8>, Ker
     if flags & FROM_ACCEPTOR != from.flag() {
         return Err(KerberosError::InvalidToken("it was sent in the other direction"));
     }
-    // Undo the rotation of the message and its checksum. Windows rotates them so that the checksum comes first.
+    // The sender may rotate the token's body (message and checksum), so rotate it back. Windows does this to put the
+    // checksum first.
     let mut body = body.to_vec();
     if !body.is_empty() {
         let turn = usize::from(u16::from_be_bytes([turn_long, turn_short])) % body.len();

@@ -32,7 +32,8 @@ pub(super) fn check(encoded: &[u8], client: &str, server: &str) -> Result<(), Ke
     Ok(())
 }
 
-/// Expands a shortened name: `CHILD.` is a child of the previous realm. X.500 names are not supported.
+/// Expands an abbreviated realm name: a name with a trailing dot, such as `CHILD.`, has the previous realm appended.
+/// Returns `None` for X.500 names, which are not supported.
 fn expand(field: &str, previous: &str) -> Option<String> {
     if field.contains(['/', '\\', ' ']) {
         return None;

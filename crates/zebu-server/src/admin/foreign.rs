@@ -28,8 +28,8 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     origin.is_none() || origin != text("host")
 }
 
-/// Returns whether the request's `Host` header names a host that cannot belong to `address` (either the port's address
-/// or the client's). Always returns `false` for non-loopback addresses.
+/// Detects DNS rebinding: returns whether `address` is a loopback address but the request's `Host` header contains a
+/// name that does not refer to this machine. `address` is either the admin port's address or the client's.
 pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool {
     if !address.ip().to_canonical().is_loopback() {
         return false;

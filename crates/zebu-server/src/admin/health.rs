@@ -66,8 +66,8 @@ pub(super) fn reasons(shared: &Shared) -> Vec<String> {
     reasons
 }
 
-/// Returns whether this leader and its learners form a quorum. Always returns `true` if an oracle is configured,
-/// because one of the two servers may then lead alone.
+/// Returns whether this leader and its learners form a quorum. Always returns `true` if an oracle (`oraclePath`) is
+/// configured, because an oracle lets one server of a two-server ensemble lead alone.
 fn has_quorum(shared: &Shared) -> bool {
     shared.config.ensemble.oracle_path.is_some() || shared.leader_stats.has_quorum.load(Ordering::Relaxed)
 }

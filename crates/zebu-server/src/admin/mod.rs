@@ -138,7 +138,8 @@ fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     })
 }
 
-/// Returns this server's other ports. The admin port is opened first, so it has to avoid them.
+/// Returns the numbers of this server's other ports. The admin port is opened before them, so it must not take one of
+/// these numbers.
 fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     let metrics = [config.metrics.http, config.metrics.https].into_iter();
     let metrics = metrics.filter(|_| config.metrics.is_enabled);

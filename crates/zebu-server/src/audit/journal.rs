@@ -16,13 +16,13 @@ use super::lines::ServerEvent;
 use crate::clock;
 use crate::config::Audit;
 
-/// Queue capacity in bytes. When the queue is full, the node thread waits for the audit thread. The audit thread
-/// handles a request in a tenth of the node thread's time, and never waits for a disk.
+/// Queue capacity in bytes. When the queue is full, the node thread waits for the audit thread. However, the audit
+/// thread needs only a tenth as much time per request as the node thread, and never waits for a disk.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// How long the audit thread sleeps after draining the queue, unless many new entries arrive. This keeps wakeups rare
-/// without delaying lines much.
+/// without delaying the audit log much.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Total size of new entries, in bytes, that ends the audit thread's pause early.
+/// The audit thread is woken early from its pause once this many bytes of new entries are queued.
 const PAUSE_BYTES_MAX: usize = 1 << 20;
 
 /// Collects entries on the node thread.

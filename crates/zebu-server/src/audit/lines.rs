@@ -39,8 +39,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The client's last successful operation and part of its log line (log level through path). Cached because clients
-    /// often repeat an operation.
+    /// The client's last successful operation. `success` caches the log line for this operation from the log level up
+    /// to the path, because clients often repeat an operation.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -263,8 +263,8 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
 fn is_printable_ascii(value: &[u8]) -> bool {
     const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // If a byte is non-ASCII, 0x7f, or below a space, its high bit is set in at least one of the three terms. Only such
-    // bytes can carry into the next byte.
+    // If a byte is non-ASCII, 0x7f, or below 0x20 (space), its high bit is set in at least one of the three ORed terms.
+    // Only such bytes cause a carry or borrow into the next byte, so printable text is never flagged.
     let wrong_bits = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         word | word.wrapping_add(ONES) | word.wrapping_sub(ONES * u64::from(b' '))

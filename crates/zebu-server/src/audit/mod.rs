@@ -69,8 +69,8 @@ impl Drop for AuditThreads {
     }
 }
 
-/// The audit thread's end of the journal's queue. Dropping it closes the queue: if the audit thread has panicked, the node
-/// thread must not wait for it.
+/// The audit thread's end of the journal's queue. Dropping it closes the queue, so that the node thread does not wait
+/// forever if the audit thread panics.
 struct Receiver(Arc<AuditLog>);
 
 impl Drop for Receiver {

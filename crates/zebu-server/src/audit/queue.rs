@@ -27,7 +27,7 @@ struct Waiting {
 
 /// State of the queue at the moment its lines were taken.
 pub(super) struct Taken {
-    /// Number of lines that followed the taken ones but were dropped because the queue was full.
+    /// Number of lines that were dropped because the queue was full. They would have come after the lines just taken.
     pub(super) lost: u64,
     /// Whether the queue is closed, meaning that no more lines will arrive.
     pub(super) is_last: bool,

@@ -20,7 +20,8 @@ use super::session::{Asked, Session};
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If there are more sessions than this, a session is forgotten as soon as it has no requests in flight.
 const KEPT_SESSIONS_MAX: usize = 10_000;
-/// Buffered lines are passed on once they reach this many bytes, even if more entries remain to be processed.
+/// Formatted lines are handed to the writer once they total this many bytes, even if more entries remain to be
+/// processed.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// Records the changes made by this server's clients.

@@ -10,7 +10,7 @@ use zebu_proto::{CreateMode, Id, OpCode, RequestedAcl, SessionId, Xid};
 
 use super::lines::{Client, Target};
 
-/// A session with no requests in flight retains capacity for at most this many requests and this many target bytes.
+/// Maximum capacity that `Session::requests` and `Session::targets` keep while the session has no requests in flight.
 const KEPT_REQUESTS_MAX: usize = 256;
 const KEPT_TARGET_BYTES_MAX: usize = 16 << 10;
 
@@ -22,9 +22,10 @@ pub(super) struct Session {
     requests: VecDeque<Asked>,
     /// For each request, the part of its audit log line that names the node.
     targets: Vec<u8>,
-    /// The most recently removed request's range in `targets`. The bytes before it are no longer needed.
+    /// The range in `targets` of the request most recently removed from `requests`. The bytes before this range are no
+    /// longer needed.
     target: Range<usize>,
-    /// The client, with its identities as of the most recently removed request.
+    /// The client, with the identities it had when it sent the request most recently removed from `requests`.
     client: Client,
 }
 
@@ -106,9 +107,9 @@ impl Session {
         });
     }
 
-    /// Removes the first request that matches `is_it`. Calls `write` with that request, the client as it was at the
-    /// time, and the part of the audit log line that names the node. Earlier requests are removed too, because they
-    /// will never be answered.
+    /// Removes the first request that matches `is_it`. Calls `write` with the client (with its identities at the time
+    /// of the request), the request, and the part of the audit log line that names the node. Earlier requests are
+    /// removed too, because they will never be answered.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {
@@ -134,7 +135,7 @@ impl Session {
         Some(asked)
     }
 
-    /// Frees the memory held by targets that are no longer needed.
+    /// Frees the bytes in `targets` that belong to finished requests.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {

@@ -164,8 +164,8 @@ impl Draft {
         ));
     }
 
-    /// Adds a notice that the configured value is unknown and is treated like `used`. Only the exact value `word` would
-    /// have a different effect.
+    /// Adds a notice that the configured value is not recognized and is treated as `used`. The setting's only other
+    /// value is `word`, which must be spelled exactly.
     pub(super) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,

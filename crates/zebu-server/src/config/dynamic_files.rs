@@ -70,8 +70,8 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
             result => result?,
         }
     }
-    // Rewrite the proposed list even if it was just read from this file. The previous process may have died before
-    // syncing the file, and everything logged from now on depends on the list.
+    // Rewrite the proposed list even if it was just read from the same file. The previous process may have died before
+    // syncing the file, and all transactions logged from now on depend on the list.
     match &ensemble.last_seen {
         Some(last_seen) => write_next(config_file, &config.data_dir, last_seen),
         None => Ok(()),
@@ -136,8 +136,8 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the copy of the `zoo.cfg` member list stored in the file `kept`; `None` if the file's saved list does not
-/// have this `version`.
+/// Returns the `zoo.cfg` member list that the list saved in `kept` supersedes, as recorded in that file. Returns `None`
+/// if the saved list's version is not `version`.
 ///
 /// An operator may edit the list in `zoo.cfg` while the ensemble is running. A restarted member then receives the old
 /// list from its peers, with the same version. The old list must not supersede the edit, which takes effect once no

@@ -28,7 +28,7 @@ pub struct Explanation {
     pub settings: Vec<ExplainedSetting>,
     /// Notices that do not belong to a single setting.
     pub notices: Vec<Notice>,
-    /// One sentence for each default in use that differs from Java ZooKeeper's.
+    /// One sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
     pub defaults_of_java: Vec<String>,
     /// Why a server would fail to start: every invalid value or, if all values are valid, the first other error.
     pub errors: Vec<ConfigError>,
@@ -190,7 +190,8 @@ fn meaning(row: &Key, spelled: &str) -> Option<String> {
     })
 }
 
-/// Returns the value of a `server.N` line in the format that servers exchange. This server's own line is marked.
+/// Returns the value of a `server.N` line in the format that servers exchange. Appends `, this server` if the line is
+/// this server's own.
 fn member(draft: &Draft, key: &str) -> Option<String> {
     let sid = Sid(key.strip_prefix("server.")?.parse().ok()?);
     let member = draft.config.ensemble.membership.members.get(&sid)?;
@@ -328,7 +329,7 @@ fn row_of(written: &str) -> Option<&'static Key> {
     }
 }
 
-/// Returns one sentence for each default in use that differs from Java ZooKeeper's.
+/// Returns one sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
 fn defaults_of_java(config: &Config, settings: &Settings) -> Vec<String> {
     let in_force = DEFAULTS_OF_JAVA.iter().filter(|default| {
         let is_used = !default.is_of_ensemble || config.is_distributed();

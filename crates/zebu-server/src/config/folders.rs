@@ -99,9 +99,9 @@ fn loses_backslashes(written: &str) -> bool {
     false
 }
 
-/// Returns the directory a Java server would have used instead of `path`, if it exists and contains data. Java decodes
-/// the name as ISO 8859-1, which yields `on_java`. Characters that the locale does not support become question marks,
-/// which is common in containers.
+/// Returns the directory a Java server would have used instead of `path`, if it exists and contains data. `on_java` is
+/// the name as Java decodes it (ISO 8859-1). Java also replaces characters that the locale does not support with
+/// question marks, which often happens in containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];

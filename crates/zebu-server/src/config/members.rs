@@ -81,7 +81,8 @@ impl Draft {
         }
     }
 
-    /// Reads the member lists that this server saved after membership changes, except the one that `file` refers to.
+    /// Reads the member lists that this server saved itself: the committed list in the data directory (`.dynamic.kept`)
+    /// and the latest proposed list (`.dynamic.next`). `file` is the path of `zoo.cfg`.
     fn find_changes(&mut self, file: &Path, several: bool) -> Result<(), ConfigError> {
         let kept = dynamic_files::kept(file, &self.config.data_dir);
         if kept.exists() {

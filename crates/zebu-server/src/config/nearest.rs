@@ -5,7 +5,8 @@
 const NAME_CHARS_MAX: usize = 80;
 
 /// Returns the candidate with the smallest edit distance to `name`; the first one wins a tie. Returns `None` if the
-/// distance exceeds two fifths of the length. Case is ignored, and swapping two adjacent letters counts as one edit.
+/// distance exceeds two fifths of the length of `name` (this limit is clamped to between 1 and 8). Case is ignored, and
+/// swapping two adjacent letters counts as one edit.
 pub(super) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name: Vec<char> = name.chars().take(NAME_CHARS_MAX + 1).map(lower).collect();
     if name.len() > NAME_CHARS_MAX {

@@ -62,7 +62,7 @@ pub struct Audit {
     pub file: Option<PathBuf>,
 }
 
-/// Settings that are needed only to compute other settings.
+/// Logging settings that are needed only to compute other settings.
 #[derive(Default)]
 pub(super) struct ObservingDraft {
     /// `log.dir`

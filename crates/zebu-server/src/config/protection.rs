@@ -203,8 +203,8 @@ impl Draft {
         })
     }
 
-    /// Returns the line or system property that sets a key. Without `secureClientPort`, the TLS port comes from this
-    /// server's `server.N` line.
+    /// Returns the line or system property that sets a key. If `key` is `secureClientPort` and it is not set, returns
+    /// this server's `server.N` line, which then defines the TLS port.
     fn place_of_protection(&self, settings: &Settings, key: &str) -> Place {
         match settings.get(key) {
             Some(setting) => setting.place.clone(),

@@ -279,7 +279,7 @@ impl Draft {
 }
 
 /// Converts Java client system properties (`zookeeper.ssl.X`) to TLS settings for connecting to a server. Each property
-/// comes with its name, value and origin. Other properties are ignored.
+/// is given as (name, value, origin). Properties with other names are ignored.
 ///
 /// # Errors
 /// If a value is invalid.

@@ -120,7 +120,7 @@ impl LargeRequests {
 pub struct RequestThrottle {
     /// Maximum number of requests in flight; further requests wait (`request_throttle_max_requests`).
     pub max_requests: Option<NonZeroU32>,
-    /// Maximum time between checks for waiting requests that can start, in milliseconds
+    /// Maximum interval between checks of whether waiting requests can start, in milliseconds
     /// (`request_throttle_stall_time`).
     pub stall_time_ms: u32,
     /// Whether a waiting request is dropped, and its connection closed, when the request becomes stale
@@ -236,8 +236,8 @@ pub struct Storage {
     /// Whether the transaction that closes a session also lists the nodes to delete (`closeSessionTxn.enabled`).
     pub close_session_txn: bool,
     /// Whether a `create2` in a multi may be logged with a separate transaction type (`multi.create2Txns`, which exists
-    /// only in zebu). If so, all members, and all servers that read the data later, must be zebu or Java ZooKeeper
-    /// 3.7.2, 3.8.2 or later. Older releases cannot read this type.
+    /// only in zebu). Java ZooKeeper can read this type only since 3.7.2 and 3.8.2. If this is enabled, all members,
+    /// and any server that reads the data later, must run zebu or such a release.
     pub create2_txns_in_multi: bool,
     /// Whether missing data directories are created (`datadir.autocreate`).
     pub datadir_autocreate: bool,
@@ -450,8 +450,9 @@ impl fmt::Debug for SuperDigest {
 pub struct Ensemble {
     /// Ensemble members, with their groups and weights (`server.N`, `group.N`, `weight.N`).
     pub membership: QuorumConfig,
-    /// The member list in `zoo.cfg`, or in the file that `zoo.cfg` names. `membership` differs from this list if the
-    /// ensemble has changed and this server could not save the new list next to `zoo.cfg`.
+    /// The member list in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. `membership`
+    /// differs from this list if the ensemble has changed and this server could not save the new list next to
+    /// `zoo.cfg`.
     pub listed: QuorumConfig,
     /// A proposed membership change that was not known to be committed when the server stopped. It is read from the
     /// file whose name ends with `.dynamic.next`.
@@ -493,8 +494,8 @@ pub struct Ensemble {
     /// Whether the leader serves clients (`leaderServes`).
     pub leader_serves: bool,
     /// How long a newly elected leader waits for a quorum of voters to report their accepted epochs, in milliseconds
-    /// (`leader.maxTimeToWaitForEpoch`). After that, the leader gives up as soon as one of its supporters starts a new
-    /// election. `None` means waiting as long as a quorum can still form.
+    /// (`leader.maxTimeToWaitForEpoch`). After that, the leader gives up as soon as a server that voted for it starts a
+    /// new election. `None` means waiting as long as a quorum can still form.
     pub epoch_wait_ms_max: Option<u32>,
     /// Maximum number of learners receiving the whole tree from the leader at once (`leader.maxConcurrentSnapSyncs`).
     /// At this limit, further observers are disconnected and must retry; followers are always accepted.

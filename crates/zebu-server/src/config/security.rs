@@ -58,8 +58,8 @@ impl Default for QuorumTls {
             enabled: false,
             port_unification: false,
             settings: TlsSettings {
-                // Java ZooKeeper does not verify host names in server certificates by default, so many ensembles use
-                // certificates with mismatched names.
+                // Only log mismatched host names. Java ZooKeeper does not verify host names in server certificates by
+                // default, so many ensembles use certificates whose names do not match.
                 host_names: HostNames {
                     of_servers: Mismatch::Logged,
                     of_clients: Mismatch::Logged,
@@ -130,8 +130,8 @@ pub struct Kerberos {
     /// Whether the realm is removed from a client's Kerberos principal to form the id for ACLs
     /// (`kerberos.removeRealmFromPrincipal`).
     pub removes_realm: bool,
-    /// Whether the host names in other servers' Kerberos principals are looked up in DNS by address, rather than taken
-    /// from the server list (`kerberos.canonicalizeHostNames`).
+    /// Whether the host names in other servers' Kerberos principals come from a reverse DNS lookup, rather than from
+    /// the member list (`kerberos.canonicalizeHostNames`).
     pub canonicalizes_hosts: bool,
     /// Whitespace-separated rules that map principals to short names (`security.auth_to_local`).
     pub auth_to_local: String,

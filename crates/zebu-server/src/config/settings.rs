@@ -71,8 +71,8 @@ impl Setting {
     }
 }
 
-/// All effective settings, by key. If a key table row stands for several keys, such as `server.N`, the key is stored as
-/// written in the configuration file.
+/// All effective settings, by key. For numbered keys such as `server.N`, which share one row in the key table, the key
+/// is stored as written in the configuration file.
 pub(super) struct Settings {
     effective: BTreeMap<String, Setting>,
     /// All settings that were read, whether or not they take effect: first the system properties, then the
@@ -358,8 +358,8 @@ impl Key {
     fn rank(&self, property: &str, source: Source) -> Name {
         match (self.property, property.starts_with(PREFIX)) {
             (PropertyName::Bare, true) => Name::Extra,
-            // On zebu's command line, an unprefixed name refers to the key itself and has the same priority as the
-            // property.
+            // Only an unprefixed name in an environment variable counts as the old form. On zebu's command line, it
+            // refers to the `zoo.cfg` key and has the same priority as the prefixed property.
             (PropertyName::PrefixedOrBare, false) if source == Source::Variable => Name::Old,
             _ => Name::Usual,
         }

@@ -136,8 +136,9 @@ impl SystemProperties {
         self.from_arguments.push(property(Place::Argument, name_and_value));
     }
 
-    /// Returns the names and values of the `-D` options in `options`, the value of the environment variable `variable`.
-    /// Intended for non-server ZooKeeper programs, whose start scripts read different variables.
+    /// Returns the names and values of the `-D` options in `options`, which is the value of the environment variable
+    /// named `variable`. Intended for ZooKeeper programs other than the server, whose start scripts read different
+    /// variables.
     #[must_use]
     pub fn defined_in(variable: &str, options: &str) -> Vec<(String, String)> {
         let (words, _) = split(variable, options);

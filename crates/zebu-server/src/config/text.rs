@@ -161,7 +161,8 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
     Ok(bytes)
 }
 
-/// Converts UTF-16 to UTF-8 before the file is edited. Other encodings are returned unchanged.
+/// Prepares a file's contents for editing by converting UTF-16 to UTF-8. Contents in other encodings are returned
+/// unchanged.
 pub(super) fn editable(bytes: Vec<u8>) -> Vec<u8> {
     decode_utf16(&bytes).map_or(bytes, String::into_bytes)
 }

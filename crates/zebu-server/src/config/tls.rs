@@ -128,7 +128,8 @@ pub(super) fn versions(list: &str) -> Option<Versions> {
     (versions.tls12 || versions.tls13).then_some(versions)
 }
 
-/// Returns the protocol versions enabled by the JDK context with this name. A TLS 1.3 context also enables TLS 1.2.
+/// Returns the protocol versions enabled by the JDK `SSLContext` with this name. A TLS 1.3 context also enables TLS
+/// 1.2.
 ///
 /// Source: `SSLContextAndOptions.getEnabledProtocols`.
 pub(super) fn versions_of_context(name: &str) -> Option<Versions> {

@@ -13,8 +13,8 @@ use super::{Answer, Console, Refusal};
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Headers that mark a request as proxied. Without checking them, anyone who can reach a proxy on this machine would be
-/// treated as a local user.
+/// Headers that mark a request as proxied. If they were not checked, anyone who can reach a proxy on this machine would
+/// be treated as a local user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
 /// The sender of a request. It gets the same identities as a ZooKeeper client with the same address and password.

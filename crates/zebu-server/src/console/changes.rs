@@ -24,8 +24,8 @@ const PERSISTENT: i32 = 0;
 const SEQUENTIAL: i32 = 2;
 const CONTAINER: i32 = 4;
 
-/// Answers `POST`, `PUT` and `DELETE` requests for `node`. The request body is the node's new data. Parameters: `path`;
-/// `version` for `PUT` and `DELETE`; `kind` and `access` for `POST`.
+/// Answers `POST`, `PUT` and `DELETE` requests to the `node` endpoint. The request body is the node's new data. All
+/// methods take the `path` parameter. `PUT` and `DELETE` also take `version`, and `POST` takes `kind` and `access`.
 pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Caller, mut request: Request) -> Answer {
     let Some(login) = &caller.login else {
         return Err(Refusal::new(

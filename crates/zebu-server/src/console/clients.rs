@@ -21,8 +21,8 @@ const CLIENTS_MAX: usize = 2000;
 const WATCHES_PER_LOCK: usize = 2048;
 /// Maximum number of paths whose watches are counted. To limit memory use, watches on further paths are not counted.
 const PATHS_MAX: usize = 200_000;
-/// How many paths to collect, and how many to show. Extra paths are collected because some may be hidden from the
-/// caller.
+/// How many of the most watched paths to collect, and how many to show. Extra paths are collected because ACLs may hide
+/// some from the caller.
 const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 20;
 

@@ -10,14 +10,14 @@ use super::kept::{self, Kept};
 use super::{Answer, Console, nodes};
 use crate::shared::Shared;
 
-/// How many subtrees to collect. This is more than are shown, because some may be hidden from the caller.
+/// Number of subtrees to collect. More are collected than shown, because ACLs may hide some from the caller.
 const FOUND_MAX: usize = 100;
 /// Number of subtrees to show.
 const SHOWN_MAX: usize = 15;
 /// A subtree is not shown if the largest one is more than this many times its size.
 const RATIO_MAX: u64 = 100;
-/// Number of slot groups scanned each time the tree is locked. A group has a thousand node slots, so the lock is held
-/// for up to a millisecond.
+/// Number of groups of node slots scanned each time the tree is locked. The tree stores its nodes in groups of about a
+/// thousand slots, so the lock is held for up to a millisecond.
 const GROUPS_PER_LOCK: usize = 8;
 
 /// A large subtree.

@@ -221,7 +221,8 @@ fn check_access(
     let is_protected = match command.access {
         Access::Everybody => false,
         Access::Operators => true,
-        // A cross-site page would not know the password.
+        // A request with a password needs no cross-site protection, because a cross-site page would not know the
+        // password.
         Access::Administrators => !credentials::has_password(headers),
     };
     if is_protected && is_foreign(headers) {
@@ -255,7 +256,7 @@ fn check_access(
 /// Runs a command. Returns `None` if the server is stopping.
 async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Request) -> Option<Answer> {
     let desk = &shared.words;
-    // Format long lists on the other thread too, to keep this thread free for health probes.
+    // Long lists are both collected and formatted on a separate thread, to keep this thread free for health probes.
     let name = command.names[0];
     let whole = move |found: Fields| Answer::Response(reply(StatusCode::OK, found, name, Json::Null));
     let fields = match command.work {
@@ -296,8 +297,8 @@ fn failure(status: StatusCode, name: &str, error: String) -> Response {
     reply(status, Vec::new(), name, error.into())
 }
 
-/// Builds a command's response: its fields, followed by the command name and the error. The error is omitted if the
-/// fields already include one.
+/// Builds a command's response: `fields`, followed by the `command` and `error` fields. The `error` argument is ignored
+/// if `fields` already has an `error` field.
 fn reply(status: StatusCode, mut fields: Fields, name: &str, error: Json) -> Response {
     fields.push(("command".to_owned(), name.into()));
     if fields.iter().all(|(name, _)| name != "error") {

@@ -53,8 +53,8 @@ pub(super) fn environment(_: &Shared) -> Fields {
         .into()
 }
 
-/// Returns machine and process properties, since zebu has no JVM. Java ZooKeeper returns all of its JVM's properties,
-/// including passwords.
+/// Returns properties of the machine and the process instead of JVM system properties, since zebu has no JVM. Java
+/// ZooKeeper returns all of its JVM's properties, including passwords.
 pub(super) fn system_properties(_: &Shared) -> Fields {
     let is_property = |name: &str| ["java.", "os.", "user."].iter().any(|start| name.starts_with(start));
     let values = environment::values().into_iter();

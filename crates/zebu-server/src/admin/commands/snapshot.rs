@@ -114,8 +114,8 @@ fn response(file: &SnapshotFile, content: File, is_streamed: bool) -> Response {
     response.with(header::HeaderName::from_static("snapshot_size"), file.len.into())
 }
 
-/// Reads a file in chunks, at the pace the client accepts them. The length is sent first, so the client notices if a
-/// read error cuts the file short.
+/// Reads a file in chunks, only as fast as the client receives them. The response states the file's length up front, so
+/// the client notices if a read error truncates the download.
 fn portions(mut file: File) -> mpsc::Receiver<io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(PORTIONS_AHEAD);
     tokio::spawn(async move {

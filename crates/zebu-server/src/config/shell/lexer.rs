@@ -71,8 +71,8 @@ impl Word {
         }
     }
 
-    /// Returns the assignments made by references such as `${name:=word}`, as (name, flag, value). The flag is `true`
-    /// if the assignment also applies to an empty variable, and `false` if it applies only to an unset one.
+    /// Returns the assignments made by references such as `${name:=word}`, as (name, `or_empty`, value). `or_empty` is
+    /// `true` if the assignment also applies to an empty variable, and `false` if it applies only to an unset one.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, bool, &[Part])> {
         self.parts.iter().filter_map(|part| match part {
             Part::Variable {

@@ -232,7 +232,8 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Records that a line may have assigned a variable, depending on a condition that only a shell can evaluate.
+    /// Handles an assignment whose condition only a shell can evaluate: reports the line if the variable is in
+    /// `watched`, and otherwise marks the variable's value as unknown.
     fn doubt_about(&mut self, name: &str, line: u32) {
         if self.watched.contains(&name) {
             self.doubt(

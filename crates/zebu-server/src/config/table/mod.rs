@@ -41,7 +41,7 @@ pub(super) enum PropertyName {
     Bare,
     /// There is no system property for this key.
     FileOnly,
-    /// The system property has a different name from the key in `zoo.cfg`, and overrides it.
+    /// The system property has a different name from the `zoo.cfg` key, and its value overrides the one in `zoo.cfg`.
     Stronger(&'static str),
 }
 
@@ -51,8 +51,8 @@ pub(super) enum Meaning {
     Used(Set),
     /// The key is part of the member list.
     Membership,
-    /// Java ZooKeeper supports the key, but zebu does not. The server can safely run without it. Values in `quiet`
-    /// cause no notice, because zebu already behaves as they require.
+    /// Java ZooKeeper supports the key, but zebu does not. The server can safely run without it. `quiet` lists the
+    /// values that cause no notice, because they match what zebu does anyway.
     NotYet {
         what: &'static str,
         quiet: &'static [&'static str],
@@ -120,8 +120,8 @@ pub(super) fn by_key(key: &str) -> Option<&'static Key> {
 pub(super) enum Found {
     /// Java ZooKeeper reads this property.
     Exact(&'static Key),
-    /// Java ZooKeeper does not read this property. It reads the setting only from `zoo.cfg`, or from a property without
-    /// the prefix.
+    /// Java ZooKeeper knows the setting, but not under this property name. It reads the setting only from `zoo.cfg`, or
+    /// from a property without the `zookeeper.` prefix.
     OtherForm(&'static Key),
 }
 
@@ -213,8 +213,8 @@ const fn not_yet(name: &'static str, property: PropertyName, what: &'static str)
     not_yet_but(name, property, what, &[])
 }
 
-/// Creates the row for a key that zebu does not support yet. Values in `quiet` cause no notice, because zebu already
-/// behaves as they require.
+/// Creates the row for a key that zebu does not support yet. `quiet` lists the values that cause no notice, because
+/// they match what zebu does anyway.
 const fn not_yet_but(
     name: &'static str,
     property: PropertyName,

@@ -15,7 +15,8 @@ use crate::generated_page::{self, path_of};
 /// Shown in place of the default if a key has none.
 const NO_DEFAULT: &str = "–";
 
-/// Returns a section with a table that groups keys by reason. Omits keys for which `reason` returns `None`.
+/// Returns a Markdown section with a table that groups keys by the explanation that `reason` returns for them. Omits
+/// keys for which it returns `None`.
 fn by_reason(title: &str, reason: impl Fn(&Meaning) -> Option<&'static str>) -> String {
     let mut rows: Vec<(&str, Vec<&Key>)> = Vec::new();
     for key in keys() {
