@@ -96,7 +96,7 @@ impl DiskRoom {
 
     /// Returns whether the log can grow by this many bytes without using the reserve.
     pub(crate) fn log_fits(&self, bytes: u64) -> bool {
-        // The last directory is `dataLogDir`, unless there is only one.
+        // The log is in the last directory: `dataLogDir`, or `dataDir` if there is no separate log directory.
         let log_dir = self.places.last();
         log_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
     }
@@ -108,7 +108,7 @@ impl DiskRoom {
         Some(place.free().saturating_sub(place.reserve()))
     }
 
-    /// Returns whether free space must be measured: only if `diskReserveInKb` reserves some.
+    /// Returns whether free space is measured. It is not if `diskReserveInKb` is 0.
     pub(crate) const fn is_measured(&self) -> bool {
         !self.places.is_empty()
     }
@@ -289,7 +289,8 @@ mod tests {
         let set_low = |is_low| {
             server.shared.disk_room.is_low.store(is_low, Ordering::Relaxed);
             let (done, is_done) = sync_channel(1);
-            // The node thread reacts to the change after this batch, so wait for another batch.
+            // The node thread notices the new value of `is_low` only at the end of a batch of events, so wait until it
+            // handles a second batch.
             for _ in 0..2 {
                 let done = done.clone();
                 server

@@ -20,8 +20,8 @@ const CLIENT_WORK_MAX: usize = 2048;
 const KEPT_EVENTS_MAX: usize = 4096;
 /// Assumed request size when estimating work from a byte count. Most requests are shorter.
 const BYTES_PER_REQUEST: usize = 64;
-/// Maximum number of transactions in an event that takes the [`Shortcut`]. For larger events, the sender is better off
-/// continuing its own work while the node thread handles them.
+/// Maximum number of transactions in an event that the sending thread handles itself (see [`Shortcut`]). For larger
+/// events, the sender is better off continuing its own work while the node thread handles them.
 const SHORTCUT_TXNS_MAX: usize = 8;
 
 /// This server's [`Node`], which handles sessions and turns write requests into transactions.
@@ -70,8 +70,8 @@ impl NodeEvent {
     }
 }
 
-/// Lets another thread run a node step while the node thread is asleep. A single write in an ensemble involves a dozen
-/// thread switches, which account for much of its latency.
+/// Lets another thread handle an event in place of the node thread while the node thread is asleep. This saves thread
+/// switches: a single write in an ensemble involves a dozen of them, and they account for much of its latency.
 pub(crate) trait Shortcut: Send + Sync {
     /// Handles the event as the node thread would. Hands the event back if only the node thread can handle it.
     fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent>;
@@ -140,12 +140,13 @@ impl NodeQueue {
         }
     }
 
-    /// Sets the shortcut for [`NodeQueue::push_or_handle`]. Only the first call has an effect.
+    /// Sets the handler that [`NodeQueue::push_or_handle`] uses to handle events on the calling thread. Only the first
+    /// call has an effect.
     pub(crate) fn set_shortcut(&self, shortcut: Weak<dyn Shortcut>) {
         let _ = self.shortcut.set(shortcut);
     }
 
-    /// Makes the node thread run a step even though no event has arrived.
+    /// Makes the node thread run one iteration of its event loop even though no event has arrived.
     pub(crate) fn wake(&self) {
         self.push(NodeEvent::Inspect(Box::new(|_| {})));
     }

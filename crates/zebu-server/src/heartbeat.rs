@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zebu_proto::Millis;
 
-/// Interval between checks of all connections, and thus between heartbeats.
+/// Interval between the periodic checks of all client connections. Each check records a heartbeat.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Shows whether the client-serving threads are running. One of them updates it on each periodic check of all
@@ -42,8 +42,8 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Given a wait of `waited_ms` ending at `now`, returns how many of those milliseconds were spent serving clients.
-    /// Call this once per wait, in order.
+    /// The caller has just waited for `waited_ms`, until `now`. Returns for how many of those milliseconds the
+    /// client-serving threads were running. Call this once after each wait, in order.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

@@ -43,8 +43,8 @@ pub(crate) fn sweep_watches(shared: &Shared) {
 
 /// Removes all watches, because their connections are about to be closed.
 pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
-    // Lock the tree too. Otherwise, clients setting many watches could keep retaking the table lock and starve this
-    // thread.
+    // Lock the tree too. Otherwise, clients setting many watches could keep reacquiring the watch table lock and starve
+    // this thread.
     let replica = shared.replica.write();
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));

@@ -28,13 +28,13 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// Maximum headroom that a single reply needs below [`UNSENT_BYTES_TOTAL_HARD_MAX`]. Without this cap, a reply larger
-/// than the hard limit could never be sent.
+/// A reply is accepted only if it fits below [`UNSENT_BYTES_TOTAL_HARD_MAX`], and counts as at most this many bytes in
+/// that check. Without this cap, a reply larger than the hard limit could never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
-/// A connection's unsent bytes count toward the total only if they exceed this number, which is rare.
+/// A connection's unsent bytes count toward the server-wide total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
-/// Minimum number of bytes that a connection must transfer between periodic checks. While the server-wide total exceeds
-/// [`UNSENT_BYTES_TOTAL_MAX`], slower connections are considered stalled.
+/// Minimum number of bytes that a connection must transfer between periodic checks. While the unsent replies of all
+/// connections together exceed [`UNSENT_BYTES_TOTAL_MAX`], slower connections are considered stalled.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
 /// Maximum unsent bytes per connection. Events and some replies pile up even if the client stops reading. Above this
 /// limit, the server closes the connection, because the client recovers faster by reconnecting. Values shared with the
@@ -153,8 +153,8 @@ impl Limits {
         self.requests.load(Ordering::Relaxed) < self.requests_max && bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Returns how many more requests can be submitted before the total in flight reaches its limit. `gathered` is the
-    /// number of requests about to be submitted, which count as in flight.
+    /// Returns how many more requests can be submitted before the server-wide limit on requests in flight is reached.
+    /// `gathered` is the number of requests about to be submitted; they are counted as already in flight.
     pub(crate) fn room(&self, gathered: usize) -> usize {
         match self.throttle_max {
             None => usize::MAX,
@@ -237,7 +237,8 @@ impl Limits {
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
     }
 
-    /// Returns whether deferred requests use so much memory that the server must keep further reading to a minimum.
+    /// Returns whether requests that have been received but not handled use so much memory that the server must read as
+    /// little as possible from its sockets.
     pub(crate) fn is_crowded(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }
@@ -259,7 +260,7 @@ pub(crate) struct FrameRoom {
     /// Each permit represents [`ROOM_UNIT`] bytes. Permits are granted first come, first served.
     free: Arc<Semaphore>,
     units: u32,
-    /// Total memory that frames are waiting for, in bytes.
+    /// Total size of the frames that are waiting for a memory reservation, in bytes.
     wanted: AtomicUsize,
 }
 
@@ -313,13 +314,13 @@ impl FrameRoom {
         })
     }
 
-    /// Returns the total memory that frames are waiting for, in bytes.
+    /// Returns the total size of the frames that are waiting for a memory reservation, in bytes.
     pub(crate) fn wanted(&self) -> usize {
         self.wanted.load(Ordering::Relaxed)
     }
 }
 
-/// Guard that counts the memory a frame is waiting for until dropped.
+/// Guard that includes a waiting frame's size in `FrameRoom::wanted` until the guard is dropped.
 struct Wanted {
     room: Arc<FrameRoom>,
     bytes: usize,

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Number of node slots scanned per lock of the applied state. One scan takes a few hundred microseconds. Other clients
-/// on the same thread wait for one such scan per connection that is reading a list.
+/// Number of node slots scanned each time the applied state is locked. One scan takes a few hundred microseconds. Other
+/// clients on the same thread wait for one such scan per connection that is reading a list.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

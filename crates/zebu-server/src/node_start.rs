@@ -38,8 +38,8 @@ pub(crate) fn start_writers(shared: &Arc<Shared>) -> io::Result<ServerHost> {
     Ok(ServerHost::new(shared.clone(), log, snapshots))
 }
 
-/// A standalone server's node thread during startup. It waits for the disk while the caller starts the other threads;
-/// meanwhile, requests wait in the queue. Dropping this value stops the thread.
+/// A standalone server's node thread during startup. The thread prepares the data directory while the caller starts the
+/// other threads; meanwhile, requests wait in the queue. Dropping this value stops the thread.
 pub(crate) struct StartingAlone {
     prepared: Receiver<Result<(), StoreError>>,
     host: Sender<ServerHost>,

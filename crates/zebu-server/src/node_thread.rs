@@ -42,7 +42,7 @@ pub(crate) trait Driver: Send + 'static {
     /// Returns the handle to this server's clients, applied state and log.
     fn host(&mut self) -> &mut ServerHost;
 
-    /// Returns the deadline for the next call to [`Driver::turn`], which applies even if no event arrives.
+    /// Returns the time by which [`Driver::turn`] must be called again, even if no event arrives.
     fn deadline(&self) -> Millis;
 
     /// Called once, when the thread starts.
@@ -54,14 +54,14 @@ pub(crate) trait Driver: Send + 'static {
     /// Performs one step of restoring the tree from a snapshot. See [`zebu_node::Node::restore`].
     fn restore(&mut self, step: RestoreStep, now: Now) -> Option<Zxid>;
 
-    /// Called after every event in a batch has been handled.
+    /// Called once per batch, after all of its events have been handled.
     fn turn(&mut self) -> Result<(), Stopped>;
 
     /// Called when the server begins to shut down.
     fn begin_to_end(&mut self) -> Result<(), Stopped>;
 
-    /// Returns whether the server has finished all accepted requests. If `is_late` is set because the shutdown deadline
-    /// has passed, requests that depend on other servers are ignored.
+    /// Returns whether the server has finished all accepted requests. `is_late` means that the shutdown deadline has
+    /// passed; requests that depend on other servers are then ignored.
     fn is_finished(&self, is_late: bool) -> bool;
 
     /// Returns whether the disk will contain the whole tree once all transactions in the log are durable. If not,
@@ -99,8 +99,8 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     shared.node_has_ended();
 }
 
-/// Holds the driver. A thread must hold this lock to run a node step. The node thread releases it only while waiting
-/// for events.
+/// Holds the driver. A thread must hold this lock to run a step, that is, to handle a batch of events. The node thread
+/// releases the lock only while waiting for events.
 struct Seat<D> {
     shared: Arc<Shared>,
     /// `None` once the node thread is shutting down.
@@ -142,7 +142,7 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns the deadline for the next step, which applies even if no event arrives.
+/// Returns the time by which the next step must run, even if no event arrives.
 fn next_step(driver: &mut impl Driver) -> Millis {
     match driver.host().replies.has_more() {
         true => Millis(0),
@@ -351,7 +351,7 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Report to the node that other threads served the clients while this thread waited for the disk.
+            // Tell the node how long other threads kept serving clients while this thread waited for the disk.
             // Otherwise, the sessions of dead clients would never expire on a slow disk.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
@@ -426,7 +426,7 @@ impl ServerHost {
         std::mem::replace(&mut self.disk_time, Duration::ZERO)
     }
 
-    /// Begins a snapshot if one is due or requested. Call this only while [`Driver::may_snapshot`] holds.
+    /// Begins a snapshot if one is due or requested. Call this only if [`Driver::may_snapshot`] returns `true`.
     pub(crate) fn take_snapshot(&mut self) {
         let (count, log_bytes) = (self.applied_count, self.log.bytes());
         let tree_bytes = || snapshots::tree_bytes(self.shared.replica.read().tree());

@@ -214,8 +214,8 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
-    /// Keeps the reply appended after `mark` if there is memory for its `bytes`; otherwise removes it. Returns whether
-    /// the reply was kept. After the last reply, call [`Outbox::count`].
+    /// Keeps the reply that was appended after position `mark` if `bytes` of memory are available for it; otherwise
+    /// removes it. Returns whether the reply was kept. After the last reply, call [`Outbox::count`].
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
         if !fits {
@@ -226,7 +226,7 @@ impl Outbox {
         fits
     }
 
-    /// Updates the number of unsent bytes in the server-wide memory limits.
+    /// Updates this connection's share of the server-wide count of unsent bytes.
     pub(crate) fn count(&self, queue: &mut Queue, limits: &Limits) {
         let mut copied = queue.rope.copied();
         let mut shared = queue.rope.len() - copied;
@@ -465,7 +465,8 @@ mod tests {
         let (outbox, limits) = (outbox().await, limits());
         let mut queue = outbox.lock();
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
-        // The reply that the client has requested does not count toward the result, but the event after it does.
+        // The count returned by `push` excludes the reply that the client requested, but includes the event queued
+        // after it.
         queue.rope.put(&[0; 1000]);
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}

@@ -20,9 +20,9 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections that the node thread writes to in one turn, which takes a few milliseconds. The thread
-/// accepts requests from at most this many clients per turn, so an output backlog always shrinks. Such a backlog
-/// arises, for example, when a node watched by 100,000 clients changes.
+/// Maximum number of connections that the node thread writes to after each batch of events. This many writes take a few
+/// milliseconds. A batch contains requests from at most this many clients, so an output backlog always shrinks. Such a
+/// backlog arises, for example, when a node watched by 100,000 clients changes.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Carries out the node thread's decisions about connections: appends output to their outboxes, and remembers which
@@ -36,14 +36,14 @@ pub(crate) struct Replies {
     hopeless: Vec<SocketAddr>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
-    /// The last applied transaction. Up to date only when a client has just asked for a session or a transaction has
-    /// just been applied.
+    /// Zxid of the last applied transaction. Up to date only when a client has just asked for a session or a
+    /// transaction has just been applied.
     last_zxid: Zxid,
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// The latest run of answered requests, all from one connection. [`Replies::finish_run`] has not yet updated that
-    /// connection.
+    /// The most recent consecutive answered requests from one connection. [`Replies::finish_run`] has not yet applied
+    /// them to that connection's shared state.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush. `sent_bytes` is the length of the last packet.
     sent: u64,
@@ -274,7 +274,8 @@ impl Replies {
             _ => {
                 self.finish_run();
                 if let Some(session) = conn.session_handle() {
-                    // The client was waiting on this server, so treat it as alive no matter how long the wait was.
+                    // The client was waiting for this server, so treat its session as alive no matter how long the wait
+                    // was.
                     session.touch(self.now);
                 }
                 self.run = Some(AnsweredRun {

@@ -43,7 +43,7 @@ const NODE_WATCHES_BYTES_MAX: usize = 32 << 10;
 pub(crate) enum Flow {
     /// Read from the socket.
     Read,
-    /// Do not read. The task is woken when it can continue.
+    /// Do not read from the socket. The connection's task is woken when it can continue.
     Wait,
     /// Reply to a four-letter word, then close.
     Word(Word),
@@ -51,7 +51,7 @@ pub(crate) enum Flow {
     Closed,
 }
 
-/// Number of bytes handled so far, and the next step.
+/// Number of bytes handled so far, and what the connection must do next.
 pub(crate) type Handled = (usize, Flow);
 
 /// Per-connection request state, kept between socket reads.
@@ -173,8 +173,8 @@ impl Requests {
 }
 
 impl Turn<'_> {
-    /// Returns the next step if the connection must pause: either it has too many requests in flight, or its client is
-    /// not reading replies.
+    /// Returns what the connection must do next if it has to pause, either because it has too many requests in flight
+    /// or because its client is not reading replies.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
         let limits = &self.shared.limits;
         let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted_count;
@@ -189,7 +189,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Keep reading until a request is complete, because its wait time is measured from that point.
+            // Keep reading until a complete request has arrived, because the time that a request spends throttled is
+            // measured from then.
             return None;
         }
         self.submit();
@@ -200,8 +201,7 @@ impl Turn<'_> {
         // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
         // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
-        // Mark the connection as paused for the statistics, because `pause_if_in_flight` has cleared the mark if no
-        // request is in flight.
+        // Set `is_paused` again for the statistics, because `pause_if_in_flight` clears it if no request is in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
             self.is_throttled = true;
@@ -239,7 +239,7 @@ impl Turn<'_> {
         if frame.op == OpCode::Sasl.code() {
             return self.take_token(&frame);
         }
-        // Any request proves that the client is alive, except connection-level requests.
+        // Every request except the auth and SASL requests handled above keeps the session alive.
         if !self.is_touched {
             self.is_touched = true;
             if !self.handle.touch(self.now) {
@@ -459,7 +459,7 @@ impl Turn<'_> {
             flow = Flow::Wait;
         }
         if is_unfinished && !self.shared.queue.is_reader_asleep() {
-            // The node thread may be waiting for this processor. A request that takes many portions never blocks, so
+            // The node thread may be waiting for this CPU. A request that is answered in many steps never blocks, so
             // the kernel would not switch threads until its next timer tick, which is often 4 ms away.
             std::thread::yield_now();
         }
@@ -509,7 +509,7 @@ impl Turn<'_> {
     }
 
     /// Marks the connection as paused if it has requests in flight, so that the last reply wakes its task. Returns
-    /// whether there are any.
+    /// whether any requests are in flight.
     fn pause_if_in_flight(&self) -> bool {
         // The thread that sends the last reply decrements the counter and then reads `is_paused`. This thread does the
         // opposite: it sets `is_paused` and then reads the counter. All these operations are sequentially consistent,

@@ -97,7 +97,8 @@ impl Server {
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
         let load = || recovery::restore(&store, settings, recent_count);
-        // Loading a new data directory is quicker than starting the thread that turns clients away.
+        // Clients are normally turned away while the data loads. Skip that for a new data directory, which loads faster
+        // than the thread that turns them away would start.
         let (tree, recovered, recent) = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,

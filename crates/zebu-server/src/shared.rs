@@ -129,7 +129,8 @@ pub(crate) struct Shared {
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// The committed configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
-    /// The client port requested by a reconfiguration, held here until the acceptor picks it up.
+    /// The client port requested by a reconfiguration, held here until the code that accepts client connections picks
+    /// it up.
     pub(crate) new_client_port: NewClientPort,
     /// Addresses of the other servers.
     pub(crate) names: Arc<Names>,
@@ -152,7 +153,7 @@ pub(crate) struct CurrentMembership {
     pub(crate) is_observer: bool,
 }
 
-/// Passes the client port requested by a reconfiguration to the acceptor.
+/// Passes the client port requested by a reconfiguration to the code that accepts client connections.
 #[derive(Default)]
 pub(crate) struct NewClientPort {
     wanted: Mutex<Option<Listen>>,

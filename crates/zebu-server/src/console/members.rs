@@ -114,7 +114,8 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
     places.iter().map(describe).collect()
 }
 
-/// Describes another member. `leader` is always current, but the member's own answer can be a second old.
+/// Describes another member for the console. `leader` is always up to date, but `known`, the state that the member last
+/// reported, can be a second old.
 fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<Sid>) -> Value {
     let is_leader = leader == Some(sid);
     let (seen, note) = match known {

@@ -6,8 +6,8 @@
 //! | Document | Contents | Module |
 //! |---|---|---|
 //! | `status`, `history` | members, the leader, current and recent counters | [`status`], [`members`], [`history`] |
-//! | `node`, `children` | one node; a portion of its children | [`nodes`] |
-//! | `largest`, `watches` | cached results of slow searches | [`largest`], [`clients`] |
+//! | `node`, `children` | one node; a page of its children | [`nodes`] |
+//! | `largest`, `watches` | cached results of slow scans of the tree and the watches | [`largest`], [`clients`] |
 //! | `clients` | connections | [`clients`] |
 //! | `user` | whether the caller's password is accepted | [`caller`] |
 //!
@@ -77,7 +77,8 @@ impl Default for Console {
 }
 
 impl Console {
-    /// Connects the console to the threads that serve clients, so that it can change nodes like any client.
+    /// Connects the console to the threads that serve clients, so that the console can modify nodes as an ordinary
+    /// client.
     pub(crate) fn set_entrance(&self, entrance: Entrance) {
         // The client-serving threads are started only once.
         let _ = self.entrance.set(entrance);

@@ -58,7 +58,7 @@ async fn pair() -> io::Result<(TcpStream, TcpStream)> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let own = TcpStream::connect(listener.local_addr()?).await?;
     loop {
-        // Another process on this machine may have connected to the port first. Ignore its connection.
+        // Another process on this machine may have connected to our listener before we did. Ignore its connection.
         let (inner, from) = listener.accept().await?;
         if from == own.local_addr()? {
             return Ok((own, inner));

@@ -77,8 +77,8 @@ pub(crate) enum AuthenticationError {
 pub(super) enum Unauthenticated {
     #[error("the caller does not authenticate itself, which is required (quorum.auth.serverRequireSasl=true)")]
     Missing,
-    /// The caller closed the connection without starting SASL, and SASL is optional. This is normal on the election
-    /// port: a server with a lower sid sends its initial message, disconnects, and waits to be called back.
+    /// The connecting server closed the connection without starting SASL, and SASL is optional. This is normal on the
+    /// election port: a server with a lower sid sends its initial message, disconnects, and waits to be called back.
     #[error("the caller has closed the connection")]
     Closed,
     #[error("the caller has failed to authenticate itself: {0}")]

@@ -91,7 +91,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // This comes last because no client waits for it.
+        // Send deferred transactions to passive observers (those that have not forwarded a request recently). Do this
+        // after the other work, because no client is waiting for a reply that depends on them.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -122,7 +123,7 @@ impl Driver for EnsembleDriver {
 }
 
 impl EnsembleDriver {
-    /// Returns when the next timer of the member or the journal expires.
+    /// Returns the earlier of the member's next deadline and the journal's.
     fn timers_deadline(&self) -> Millis {
         let deadline = self.member.deadline();
         let journal = self.outside.journal.deadline();
@@ -266,7 +267,8 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in step with this server");
 }
 
-/// An ensemble member's disk, connections to other servers, and saved configurations.
+/// The ensemble member's access to the outside world: the disk, the connections to other servers, and the saved
+/// configurations.
 pub(crate) struct ServerOutside {
     pub(super) host: ServerHost,
     pub(super) sid: Sid,
@@ -277,8 +279,8 @@ pub(crate) struct ServerOutside {
     pub(super) listen_on_all_ips: bool,
     pub(super) protection: Arc<Protection>,
     pub(super) client_port: Arc<Mutex<ClientPort>>,
-    /// The most recently opened learner port, which may be closed by now. Events not tagged with `port_number` come
-    /// from an earlier port and are ignored.
+    /// The most recently opened port for learners, which may have been closed since. Events not tagged with
+    /// `port_number` come from an earlier port and are ignored.
     pub(super) port: Option<QuorumPort>,
     pub(super) port_number: u64,
     pub(super) links: Links,

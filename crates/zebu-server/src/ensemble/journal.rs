@@ -162,8 +162,8 @@ fn log_end_of_role(shared: &Shared, why: &'static str) {
     if shared.is_stopping() {
         tracing::info!(why, "no longer a part of the ensemble");
     } else if why == LEADER_LOST || why == RETIRED {
-        // Do not warn yet, because restarting or replacing a leader is normal. A warning follows if no leader is found
-        // soon.
+        // Do not warn yet, because it is normal for a leader to be restarted or replaced. A warning follows if no
+        // leader is found soon.
         tracing::info!(why, "looking for a leader");
     } else {
         tracing::warn!(why, "looking for a leader");

@@ -50,9 +50,9 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
-/// Returns the time limits for connecting to one of `routes`. With a single route, `connectToLearnerMasterLimit` (if
-/// set) is the connect timeout, although the learner always gives up after `initLimit`. With several routes, an
-/// observer waits only briefly for each.
+/// Returns the time limits for connecting to one of the servers in `routes`. If there is only one server,
+/// `connectToLearnerMasterLimit` (if set) is the connect timeout, although the learner always gives up after
+/// `initLimit`. An observer with several servers to choose from waits only briefly for each.
 fn patience(config: &Config, routes: &[Route]) -> Patience {
     let limit = config.ensemble.connect_to_learner_master_limit_ticks;
     match limit.filter(|_| routes.len() == 1) {
@@ -64,7 +64,7 @@ fn patience(config: &Config, routes: &[Route]) -> Patience {
     }
 }
 
-/// Returns whether a message only proposes or commits a transaction.
+/// Returns whether a message is a plain PROPOSAL, COMMIT or INFORM.
 const fn is_broadcast(message: &LeaderMessage<Bytes>) -> bool {
     matches!(
         message,
@@ -219,8 +219,9 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // Leave all other messages to the node thread. Handling them often blocks on the disk during
-                    // synchronization, and this thread must keep reading.
+                    // This thread may handle proposals and commits itself, but leaves all other messages to the node
+                    // thread. Handling those often blocks on the disk during synchronization, and this thread must keep
+                    // reading.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),

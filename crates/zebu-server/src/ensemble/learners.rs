@@ -27,9 +27,11 @@ const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
 /// An observer counts as passive once it has forwarded no requests for this long. If there are more than
-/// [`OBSERVERS_SENT_AT_ONCE`] observers, the passive ones take turns: see [`Learners::take_turns`].
+/// [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred and sent round-robin: see
+/// [`Learners::take_turns`].
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of turns in one step of the node thread. An idle server wakes up once for this many turns.
+/// Maximum number of writes to passive observers in one step of the node thread. Each write is called a turn. An idle
+/// server wakes up only when this many turns are due.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -39,9 +41,9 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The passive observer that had the latest turn, and the time of that turn.
+    /// The passive observer that was most recently sent its deferred transactions, and when they were sent.
     last_turn: Option<(LearnerId, Millis)>,
-    /// Whether a passive observer may be waiting for its turn.
+    /// Whether any passive observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
 }
 
@@ -57,7 +59,7 @@ struct Broadcasts {
 
 struct Learner {
     link: Arc<Link>,
-    /// Shared packets that have not been passed to the learner's link yet.
+    /// The range of shared packets that is queued for this learner but has not been passed to its link yet.
     section: Option<Section>,
     /// Whether the last transaction was sent to the learner as an INFORM packet, which means that the learner is an
     /// observer.
@@ -82,7 +84,8 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// Only transactions that an earlier flush has left for a passive observer's turn.
+    /// Only transactions that an earlier flush deferred because this observer has not forwarded a request recently.
+    /// `take_turns` sends them.
     Deferred,
     /// Only transactions for an observer. These are not urgent, because observers are never part of a quorum.
     Informs,
@@ -127,7 +130,8 @@ impl Broadcasts {
         }
     }
 
-    /// Makes the packets of `section` readable, and queues them on the link.
+    /// Moves the shared packets in `section` into their stream's chunk, where links can read them, and queues them on
+    /// `link`.
     fn hand_over(&mut self, link: &Link, section: Section) {
         self.proposals.seal_for(&section);
         self.informs.seal_for(&section);
@@ -234,7 +238,8 @@ impl Learners {
     }
 
     /// Sends the queued packets to the learners, but writes no more than each socket accepts without blocking.
-    /// Transactions for passive observers may have to wait for [`Learners::take_turns`].
+    /// Transactions for passive observers (those that have not forwarded a request recently) may be left for
+    /// [`Learners::take_turns`] to send.
     pub(super) fn flush(&mut self, now: Millis) {
         // Socket writes take time, so start with the learner that forwarded the most recent request. Its client is
         // probably waiting.
@@ -267,8 +272,9 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Sends passive observers their transactions, one observer for each millisecond since the last turn. However many
-    /// they are, they then cost at most 1,000 writes per second. None of their clients is writing, so no reply waits.
+    /// Sends deferred transactions to passive observers (those that have not forwarded a request recently),
+    /// round-robin, at a rate of one observer per millisecond. This costs at most 1,000 socket writes per second, no
+    /// matter how many observers there are. No reply is delayed, because none of their clients is writing.
     pub(super) fn take_turns(&mut self, now: Millis) {
         let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
         let mut turns = due.min(TURNS_AT_ONCE);
@@ -280,7 +286,8 @@ impl Learners {
             if let Some(id) = next
                 && let Some(learner) = self.links.get_mut(&id)
             {
-                // A link that is still busy with earlier packets needs no write, so it does not use up a turn.
+                // A link that is still sending earlier packets needs no extra write, so it does not count toward the
+                // rate limit.
                 turns -= u64::from(!learner.link.is_sending());
                 learner.flush(&mut self.broadcasts);
                 self.last_turn = Some((id, now));
@@ -288,7 +295,7 @@ impl Learners {
         }
     }
 
-    /// Returns when [`Learners::take_turns`] must be called at the latest.
+    /// Returns the deadline for the next call to [`Learners::take_turns`], or `None` if no transactions are deferred.
     pub(super) fn deadline(&self) -> Option<Millis> {
         let last = self.last_turn.map_or(Millis(0), |(_, at)| at);
         self.has_turns.then(|| last.plus(TURNS_AT_ONCE))
@@ -326,7 +333,7 @@ impl Learner {
         }
     }
 
-    /// Passes the shared packets to the link, which the caller must then flush.
+    /// Passes this learner's pending shared packets to its link. The caller must then flush the link.
     fn hand_over(&mut self, broadcasts: &mut Broadcasts) {
         if let Some(section) = self.section.take() {
             broadcasts.hand_over(&self.link, section);
@@ -367,7 +374,8 @@ mod tests {
     const TXN: Bytes = Bytes::from_static(&[7; 150]);
     const NOW: Millis = Millis(10_000);
 
-    /// Returns connected learners, and both ends of each connection. No task sends the queued data in the background.
+    /// Returns `count` connected learners, and both ends of each connection. The connections have no tasks, so queued
+    /// data is never sent in the background.
     async fn learners(count: u64) -> (Learners, Vec<(Transport, TcpStream)>) {
         let mut learners = Learners::default();
         let mut sockets = Vec::new();
@@ -430,7 +438,7 @@ mod tests {
         assert_eq!(sent(&learners), [1, 1, 1, 0, 0], "no time has passed");
         learners.take_turns(NOW.plus(1));
         assert_eq!(sent(&learners), [1, 1, 1, 2, 0]);
-        // Nothing else happens, so only the deadlines cause further turns.
+        // No further events arrive, so the remaining observers get their transactions only as the deadlines expire.
         let mut rounds = Vec::new();
         while let Some(deadline) = learners.deadline() {
             learners.take_turns(deadline);

@@ -117,8 +117,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_is_open_at_each_address_of_its_name_that_the_machine_has() {
-        // This address is reserved for documentation, so no machine has it. The list below also contains a duplicate
-        // loopback address.
+        // This address is reserved for documentation, so it is not assigned to any machine. The list below also
+        // contains a duplicate loopback address.
         let nobodys = IpAddr::from([192, 0, 2, 1]);
         let place = place(&[LOOPBACK[0], nobodys, LOOPBACK[1], LOOPBACK[1]]);
         let port = place.0.port;

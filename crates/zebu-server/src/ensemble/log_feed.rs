@@ -12,8 +12,8 @@ use crate::links::link::Link;
 use crate::shared::Shared;
 use crate::thread::{PanicGuard, guarded};
 
-/// Waits until all queued packets have been sent to the learner, then reads the next part of the log. Returns `None` if
-/// that part is not in the log, or if sending the whole tree is cheaper.
+/// Waits until all queued packets have been sent to the learner, then reads the next batch of transactions from the
+/// log. Returns `None` if they are not in the log, or if sending the whole tree is cheaper.
 pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead) -> Option<LogPart> {
     let _guard = PanicGuard::new(shared);
     link.drained().await;

@@ -298,7 +298,7 @@ impl Protection {
         Ok(())
     }
 
-    /// Performs the TLS handshake on an outgoing connection to `place`. Does nothing if TLS is disabled.
+    /// Performs the TLS handshake on an outgoing connection to the server at `place`. Does nothing if TLS is disabled.
     ///
     /// # Errors
     /// If the TLS handshake fails. The error is [`io::ErrorKind::InvalidData`] if a retry would fail too.

@@ -59,7 +59,8 @@ struct Listener {
     number: u64,
     next: Arc<AtomicU64>,
     callers: Mutex<Callers>,
-    /// Recently logged errors caused by connecting programs. Each error is logged at most once per hour.
+    /// Recently logged errors caused by programs that connected to this port. Each error is logged at most once per
+    /// hour.
     faults: KnownFaults,
 }
 
@@ -106,7 +107,7 @@ impl Drop for Learner {
 }
 
 impl QuorumPort {
-    /// Opens a port for learners on the addresses `places`. Its events are tagged with `number`.
+    /// Opens a port for learners on the addresses in `places`. The port's events are tagged with `number`.
     pub(crate) fn open(
         runtime: &Handle,
         shared: &Arc<Shared>,
@@ -471,8 +472,8 @@ mod tests {
         })
     }
 
-    /// Closes a port and waits for its tasks to end. A server that stops would otherwise wait for them in vain, because
-    /// it blocks their thread.
+    /// Closes a port and waits for its tasks to end. Call this before stopping the server: stopping blocks the thread
+    /// that runs these tasks, so the server would wait for them until it timed out.
     async fn close(open: watch::Sender<()>) {
         let port = QuorumPort { open };
         port.close();

@@ -201,8 +201,8 @@ fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
     voters.stop();
 }
 
-/// A follower must report that its tree differs from the leader's even under a constant stream of messages. The report
-/// therefore cannot rely on the silent-leader code path, which never runs in that case.
+/// A follower must report that its tree differs from the leader's even while messages keep arriving from the leader.
+/// The report therefore cannot be left to the code that runs when the leader goes silent.
 #[test]
 fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     let voters = Voters::start(2);

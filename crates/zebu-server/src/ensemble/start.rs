@@ -216,8 +216,9 @@ mod tests {
     use super::*;
     use crate::Server;
 
-    /// If startup fails, the calling task drops the Tokio runtime that serves the ports. A plain Tokio runtime panics
-    /// when dropped inside a task. The next attempt must find the data directory unlocked.
+    /// If startup fails, the Tokio runtime that serves the ports is dropped inside the calling task. This must not
+    /// panic, as it would with a plain Tokio runtime, and it must leave the data directory unlocked for the next
+    /// attempt.
     #[tokio::test]
     async fn a_task_can_try_again_and_again_to_start_a_member_whose_election_port_is_taken() {
         let dir = tempfile::tempdir().unwrap();

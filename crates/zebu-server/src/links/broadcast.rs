@@ -11,11 +11,11 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Size in bytes above which a chunk is full. A stalled link stores one [`Section`] per unsent chunk, so chunks should
-/// be much larger than a `Section`, but much smaller than the limit on unsent bytes.
+/// Size in bytes above which a chunk is full. A stalled link stores one packet range ([`Section`]) per unsent chunk, so
+/// chunks should be much larger than a `Section` value, but much smaller than the limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
-/// A full chunk with more parts than this is merged into one buffer.
+/// If a full chunk consists of more buffers than this, they are merged into one.
 const PARTS_KEPT_MAX: usize = 16;
 
 /// A stream of packets that several links share. The stream is stored in chunks. Each chunk is freed once no queue
@@ -94,8 +94,9 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Adds the last packet of the stream to `section`. If the packet does not directly follow that section, starts a
-    /// new section and returns the previous one. Call [`Broadcast::seal_for`] before reading a section.
+    /// Extends the packet range in `section` to include the stream's last packet. If that packet does not directly
+    /// follow the range, starts a new range and returns the previous one. Call [`Broadcast::seal_for`] before reading
+    /// the packets of a range.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -113,14 +114,15 @@ impl Broadcast {
         })
     }
 
-    /// Makes the packets of `section` readable, if they belong to this stream.
+    /// Ensures that the packets in `section` have been moved to the chunk, where links can read them. Does nothing if
+    /// they belong to another stream.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();
         }
     }
 
-    /// Makes all appended packets readable.
+    /// Moves all appended packets to the chunk, where links can read them.
     fn seal(&mut self) {
         if self.open.is_empty() {
             return;
@@ -140,9 +142,9 @@ impl Chunk {
         })
     }
 
-    /// Merges the parts of a full chunk if there are many. Each flush adds a part, so under steady load the part list
-    /// and unused buffer space would add about a third to the chunk's memory. A stalled link can keep that memory alive
-    /// for a long time.
+    /// Merges the buffers of a full chunk if there are many. Each flush adds a buffer, so under steady load the list of
+    /// buffers and their unused capacity would add about a third to the chunk's memory. A stalled link can keep that
+    /// memory alive for a long time.
     fn compact(&self) {
         let mut parts = self.parts.lock();
         if parts.len() > PARTS_KEPT_MAX {

@@ -15,7 +15,7 @@ pub(crate) enum ElectionEvent {
         from: Sid,
         notification: Received,
     },
-    /// The port was not connected to the given server, and now is.
+    /// The election port has gained a connection to the given server, after having none.
     Reachable(Sid),
     /// The port failed to connect to the given server and has no other connection to it. It keeps retrying as long as
     /// there is a frame to send.

@@ -34,7 +34,7 @@ pub(crate) struct LeaderStats {
     proposals: Mutex<Sizes>,
     /// The server from which this learner receives transactions: the leader or, for an observer, possibly a follower.
     pub(crate) master: AtomicI64,
-    /// Number of transactions after which this server's tree differed from the leader's.
+    /// Number of transactions at which this server's tree was found to differ from the leader's.
     pub(crate) divergences: AtomicU64,
 }
 

@@ -30,7 +30,8 @@ use crate::stats::LearnerQueue;
 const OWN_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
-/// Number of bytes to encode each time the tree is locked. The lock is then held for a few hundred microseconds.
+/// When a tree is sent, this many bytes are encoded each time the tree is locked. The lock is then held for a few
+/// hundred microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 /// Time limit for draining the queue before a connection is closed. Without it, a frozen peer could keep the
 /// connection, and any tree being sent on it, in memory indefinitely.
@@ -132,7 +133,7 @@ impl Buf for Parts {
 /// A captured tree to send to a learner.
 pub(crate) struct TreeSource {
     pub(crate) capture: Capture,
-    /// The tree's generation when it was captured: see [`Applied::tree_generation`].
+    /// The tree's generation when the point-in-time view in `capture` was taken: see [`Applied::tree_generation`].
     pub(crate) generation: u64,
 }
 
@@ -337,7 +338,8 @@ impl Link {
         self.queue.lock().is_sending
     }
 
-    /// Announces that more packets will be queued before the next flush. [`Link::drained`] then waits for this flush.
+    /// Announces that more packets will be queued before the next flush. [`Link::drained`] then does not return before
+    /// that flush.
     pub(crate) fn expect_flush(&self) {
         self.queue.lock().awaits_flush = true;
     }
@@ -401,7 +403,8 @@ impl Link {
         let mut queue = self.queue.lock();
         if queue.is_closed {
             drop(queue);
-            // The connection's task has already ended, so it cannot end the capture of this tree.
+            // The connection's task normally releases the capture (the point-in-time view of the tree), but that task
+            // has already ended.
             end_capture(applied, &source);
         } else {
             queue.pieces.push_back(Piece::Tree(source));
@@ -413,7 +416,8 @@ impl Link {
         let mut queue = self.queue.lock();
         queue.is_over = true;
         queue.front = Parts::default();
-        // Keep the trees in the queue, because only the connection's task can end their captures.
+        // Keep the trees in the queue, because only the connection's task can release their captures (point-in-time
+        // views).
         queue.pieces.retain(|piece| matches!(piece, Piece::Tree(_)));
         queue.bytes = 0;
         queue.packets.clear();
@@ -432,8 +436,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until the connection must be closed regardless of unsent data. That is [`CLOSING_MAX`] after a call to
-    /// [`Link::close`], or immediately when a TLS connection is abandoned.
+    /// Waits until the connection must be closed regardless of unsent data. This happens [`CLOSING_MAX`] after a call
+    /// to [`Link::close`] or, for a TLS connection, immediately after a call to `abandon`.
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;
@@ -561,8 +565,8 @@ impl Link {
     }
 }
 
-/// The captured state of a tree that is being sent. Dropping this value ends the capture, even if the task is
-/// cancelled.
+/// The capture (point-in-time view) of a tree that is being sent. Dropping this value releases the capture, even if the
+/// task is cancelled.
 struct ActiveCapture<'s> {
     source: TreeSource,
     applied: &'s Applied,
@@ -682,8 +686,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// During a capture, the tree keeps the old state of every node that changes. If the capture never ended, this
-    /// memory would not be freed until the server stops.
+    /// While a capture (a point-in-time view) exists, the tree keeps the old state of every node that changes. If the
+    /// capture were never released, this memory would not be freed until the server stops.
     #[tokio::test]
     async fn capture_of_a_tree_ends_with_the_connection_that_it_was_sent_on() {
         let dir = tempfile::tempdir().unwrap();
@@ -703,8 +707,8 @@ pub(crate) mod tests {
         server.stop();
     }
 
-    /// The node learns of a closed connection only after the connection's task has ended, so it may still queue a tree
-    /// in between.
+    /// The node learns of a closed connection only after the connection's task has ended, so the node may still queue a
+    /// tree on a link that no longer has a task.
     #[tokio::test]
     async fn capture_of_a_tree_ends_if_the_connection_has_ended_before() {
         let dir = tempfile::tempdir().unwrap();

@@ -63,11 +63,11 @@ pub(crate) struct Outgoing {
     last_zxid: i64,
     /// The batches currently being written, each with its unsent byte count and its packets.
     writing: VecDeque<(usize, Packets)>,
-    /// Where the measurements of this learner's queue are recorded.
+    /// The statistics in which measurements of this learner's queue are recorded.
     measured: Option<Arc<LearnerQueue>>,
     /// The packet being timed: how many packets remain in the queue up to and including it, and when it was queued.
     marked: Option<(u64, Instant)>,
-    /// Number of packets queued since the last marked packet.
+    /// Number of packets queued since a packet was last selected for timing.
     unmarked: u64,
 }
 

@@ -13,8 +13,8 @@ use super::{beans, process};
 use crate::config::MetricNames;
 use crate::shared::Shared;
 
-/// Metrics reported only by `mntr`, because Prometheus expects times in seconds. The Prometheus page shows step
-/// duration as a histogram instead.
+/// Metrics reported only by `mntr`, because Prometheus expects times in seconds. The Prometheus page shows the duration
+/// of the node thread's steps as a histogram instead.
 const ONLY_IN_MNTR: [&str; 2] = ["clock_ms", "node_step_time_us"];
 
 /// Renders the Prometheus page.

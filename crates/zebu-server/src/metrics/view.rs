@@ -88,7 +88,7 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Empty figures, for a processing stage that zebu does not have.
+    /// All-zero statistics, reported for a Java ZooKeeper processing stage that zebu does not have.
     pub(super) const NONE: Self = Self {
         reading: Reading {
             min: 0,
@@ -157,8 +157,8 @@ impl Histogram {
         Self::new(distribution, 4, 24, 1e6)
     }
 
-    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`. `per_second` converts
-    /// them to seconds.
+    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`. The bounds are divided
+    /// by `per_second` to convert them to seconds.
     fn new(distribution: &Distribution, first: u32, last: u32, per_second: f64) -> Self {
         let counts = distribution.below_powers(first, last);
         let reading = distribution.read();

@@ -120,7 +120,8 @@ impl NodeTimes {
         }
     }
 
-    /// If a learner has acknowledged the marked transaction, measures the time since the transaction was prepared.
+    /// If a learner has acknowledged the transaction that was sampled for timing, records the time since that
+    /// transaction was prepared.
     fn learner_said(&mut self, stats: &ServerStats, sid: i64, said: &[LearnerMessage<bytes::Bytes>]) {
         let Some(marked) = &mut self.marked else { return };
         let has_logged = said
@@ -254,8 +255,8 @@ impl NodeTimes {
         });
     }
 
-    /// Records how long the node thread waited for readers. `since` is the start of the wait, or `None` if there was no
-    /// wait.
+    /// Records how long the node thread waited for readers to unlock the applied state. `since` is the start of the
+    /// wait, or `None` if there was no wait.
     pub(crate) fn waited_for_readers(&mut self, stats: &ServerStats, since: Option<Instant>) {
         let waited = since.map_or(Duration::ZERO, |since| since.elapsed());
         let micros = u64::try_from(waited.as_micros()).unwrap_or(u64::MAX);

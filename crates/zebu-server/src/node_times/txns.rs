@@ -7,8 +7,8 @@ use zebu_proto::{WallMillis, Zxid};
 /// Maximum length of the in-flight transaction queue. When it is full, the oldest transactions go unmeasured. Usually,
 /// one entry is added per millisecond.
 const PORTIONS_MAX: usize = 4096;
-/// The prepare timestamp is read once every this many transactions, because reading every one has a measurable cost.
-/// The transactions in between reuse the last timestamp read.
+/// The time at which a transaction was prepared is read from only one in this many transactions, because reading it
+/// from every one has a measurable cost. The transactions in between reuse the last timestamp read.
 const TXNS_PER_TIME: usize = 32;
 /// Byte offset of the timestamp in a serialized transaction. It follows the session, the cxid and the zxid.
 const TIME_AT: usize = 20;
@@ -48,16 +48,16 @@ pub(super) struct TxnsInFlight {
 }
 
 impl TxnsInFlight {
-    /// Appends transactions, continuing from the previous call, and calls `measure` for each new [`Portion`]. `arrived`
-    /// is `None` for transactions prepared on this server.
+    /// Appends the transactions that follow those of the previous call, grouping them by the time they were prepared.
+    /// Calls `measure` for each new group ([`Portion`]). `arrived` is `None` for transactions prepared on this server.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,
         arrived: Option<WallMillis>,
         mut measure: impl FnMut(&Portion),
     ) {
-        // Start a new [`Portion`] in every call, because the transactions from earlier calls may have reached a stage
-        // already.
+        // Start a new group of transactions in every call, because the groups from earlier calls may already have
+        // reached a later processing stage.
         let mut newest: Option<Portion> = None;
         for (at, (zxid, txn)) in txns.enumerate() {
             if let Some(portion) = &mut newest

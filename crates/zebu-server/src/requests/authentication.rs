@@ -14,32 +14,32 @@ use crate::conn::Conn;
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Delay before a client learns that its SASL login has failed. Python's kazoo needs it: if the refusal arrives before
-/// `start` has noticed the connection, kazoo reports a timeout instead.
+/// Delay before a client learns that its SASL login has failed. The Python client kazoo needs this delay: if the error
+/// arrives before kazoo's `start` method has noticed the connection, kazoo reports a timeout instead.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state of a client's SASL login.
 pub(super) struct Login {
     exchange: ServerExchange,
-    /// The refusal of a failed login, until it is due. It must wait outside the outbox, which the node thread may write
-    /// at any time.
+    /// The error reply to a failed login, held here until `FAILED_LOGIN_PAUSE` has passed. It cannot wait in the
+    /// outbox, because the node thread may flush the outbox at any time.
     refusal: Option<(Xid, ErrorCode)>,
 }
 
 impl Requests {
-    /// If the client's SASL login has failed, pauses and then queues the refusal.
+    /// If the client's SASL login has failed, waits briefly and then queues the error reply.
     pub(crate) async fn refuse_failed_login(&mut self, shared: &Shared, conn: &Conn) {
         let Some((xid, error)) = self.login.as_mut().and_then(|login| login.refusal.take()) else {
             return;
         };
         tokio::time::sleep(FAILED_LOGIN_PAUSE).await;
-        // Java clients read the token before they check the error, so even a refusal must contain one.
+        // Java clients read the token before they check the error code, so even an error reply must contain a token.
         let header = ReplyHeader::error(xid, Zxid::ZERO, error);
         reply(shared, conn, header, |out| out.buffer(None));
     }
 }
 
-/// Queues the reply to a connection-level packet.
+/// Queues the reply to a connection-level packet, such as an auth or SASL request.
 fn reply(shared: &Shared, conn: &Conn, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
     shared.stats.sent.add(1);
     let mut queue = conn.outbox.lock();
@@ -78,8 +78,8 @@ impl Turn<'_> {
         let address = Host(self.conn.peer.ip()).to_string();
         let ensemble_names = self.shared.config.auth.ensemble_names.as_ref();
         let proved = match Request::decode(OpCode::Auth, frame.body) {
-            // This scheme does not identify the client; it only keeps out clients of other ensembles. No error reply is
-            // sent, because that would make such a client give up instead of trying another server. Source:
+            // The `ensemble` scheme does not identify the client; it only keeps out clients of other ensembles. Such a
+            // client gets no error reply, because it would then give up instead of trying another server. Source:
             // `EnsembleAuthenticationProvider`.
             Ok(Request::Auth { scheme, auth }) if scheme == "ensemble" && ensemble_names.is_some() => {
                 let name = auth.unwrap_or_default();

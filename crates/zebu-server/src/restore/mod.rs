@@ -27,8 +27,8 @@ mod steps;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
-/// Maximum number of steps in flight to the node thread, and minimum number of changes per step. The node thread
-/// handles that many changes in a few milliseconds.
+/// Maximum number of steps in flight to the node thread (`STEPS_AHEAD`), and minimum number of changes per step
+/// (`STEP_CHANGES`). The node thread handles that many changes in a few milliseconds.
 const STEPS_AHEAD: usize = 4;
 const STEP_CHANGES: usize = 256;
 /// Maximum number of bytes that one step writes. The data in flight therefore stays far below the backlog at which a
@@ -80,7 +80,7 @@ pub(crate) enum RestoreError {
     Disk(String),
 }
 
-/// Receives a snapshot in `portions`, and restores it. `None` marks the end of the snapshot.
+/// Receives a snapshot in chunks from the `portions` channel, and restores it. `None` marks the end of the snapshot.
 ///
 /// # Errors
 /// If the snapshot is not restored completely.
@@ -101,7 +101,8 @@ pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) 
     } else {
         let replaced = work.replace();
         work.in_flight.clear();
-        // Ignore errors: this step fails only if the server has lost its role, which already unblocks client writes.
+        // Ignore errors: this step fails only if the server's role has changed, and a role change unblocks client
+        // writes anyway.
         let _ = work.submit(RestoreStep::End).and_then(|()| work.finish());
         replaced?;
     }

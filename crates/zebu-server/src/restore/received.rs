@@ -23,10 +23,11 @@ const VERSION_DIR: &str = "version-2";
 /// Zxid used in the received snapshot's file name. Any zxid would do, because no log follows the snapshot. With 0, the
 /// store treats an incomplete snapshot as the start of a new database.
 const ZXID: Zxid = Zxid::ZERO;
-/// Free disk space required on top of the reserve before writing each portion of the snapshot, in bytes.
+/// Free disk space required on top of the reserve before writing each chunk of the snapshot, in bytes.
 const PORTION_BYTES: u64 = 1 << 20;
 
-/// Receives a snapshot in `portions`, and returns its tree. `None` marks the end of the snapshot.
+/// Receives a snapshot in chunks from the `portions` channel, and returns its tree. `None` marks the end of the
+/// snapshot.
 pub(super) fn receive(shared: &Shared, mut portions: mpsc::Receiver<Option<Bytes>>) -> Result<Tree, RestoreError> {
     let folder = Folder::create(shared).map_err(|error| RestoreError::Disk(error.to_string()))?;
     let path = folder.0.join(VERSION_DIR).join("received");

@@ -58,7 +58,7 @@ impl Marks {
         }
     }
 
-    /// Returns the time at which a transaction reached the stage that these marks track.
+    /// Returns the time at which transaction `zxid` reached this stage.
     fn time_of(&self, zxid: Zxid) -> Option<Millis> {
         let at = self.0.partition_point(|(last, _)| *last < zxid);
         self.0.get(at).map(|(_, time)| *time)

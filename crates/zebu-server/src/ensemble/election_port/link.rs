@@ -45,8 +45,8 @@ impl Link {
         self.transport.finish().await
     }
 
-    /// Waits until data is received or the current frame is sent. Data is received only if `has_room` is set. No data
-    /// is lost if the returned future is dropped.
+    /// Waits until data is received or the current frame is sent. Reads from the socket only if `has_room` is set. No
+    /// data is lost if the returned future is dropped.
     ///
     /// # Errors
     /// If the connection fails. The error is [`io::ErrorKind::UnexpectedEof`] if the other end has closed the

@@ -241,8 +241,8 @@ async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>)
     }
 }
 
-/// Passes the connection to the peer's task if the peer has the larger sid. Otherwise, closes it and has the task call
-/// back, because connections must be opened by the server with the larger sid.
+/// Passes the connection to the peer's task if the peer has the larger sid. Otherwise, closes the connection and tells
+/// the task to connect to the peer, because connections must be opened by the server with the larger sid.
 fn hand_over(
     port: &Arc<Inner>,
     message: InitialMessage,

@@ -15,8 +15,8 @@ pub(super) enum Arrival {
     CallBack(Vec<HostPort>),
 }
 
-/// Input for a peer's task: at most one outgoing frame and at most one [`Arrival`]. A newer frame or arrival replaces
-/// the older one.
+/// Input for a peer's task: at most one outgoing frame and at most one incoming connection or call-back request
+/// ([`Arrival`]). A newer item replaces an older one of the same kind.
 #[derive(Default)]
 pub(super) struct Mailbox {
     slots: Mutex<Slots>,

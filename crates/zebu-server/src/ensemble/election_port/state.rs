@@ -68,14 +68,16 @@ pub(super) struct Inner {
     pub(super) peers: Mutex<Peers>,
     pub(super) own: Mutex<Own>,
     pub(super) events: EventSink,
-    /// Recently logged errors caused by connecting programs. Each error is logged at most once per hour.
+    /// Recently logged errors caused by programs that connected to this port. Each error is logged at most once per
+    /// hour.
     pub(super) faults: KnownFaults,
     /// Set to `true` to stop the port. Every task watches this value.
     pub(super) stop: watch::Sender<bool>,
 }
 
 pub(super) struct Peers {
-    /// Task mailboxes for all other members, and for strangers (non-members) with an open or pending connection.
+    /// The mailboxes of the per-peer tasks: one for every other member, and one for each non-member with an open or
+    /// pending connection.
     pub(super) mailboxes: BTreeMap<Sid, Arc<Mailbox>>,
     /// Election addresses of the other members.
     pub(super) addresses: BTreeMap<Sid, Vec<HostPort>>,

@@ -336,7 +336,7 @@ async fn a_server_that_takes_calls_and_does_nothing_is_unreachable() {
             () = closes_all => {}
             () = server.becomes(false, silent) => {}
         }
-        // Reopen the connection. This time, the server that was silent sends a notification.
+        // Reconnect. This time, the previously silent server sends a notification.
         let mut socket = if silent == 1 {
             patient("a call", listener.accept()).await.unwrap().0
         } else {
