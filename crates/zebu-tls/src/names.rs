@@ -38,8 +38,8 @@ pub fn subject_name(certificate: &CertificateDer<'_>) -> Result<String, InvalidC
     name(certificate.subject())
 }
 
-/// Formats a distinguished name. Writes its parts in reverse order, but keeps the order of the attributes within each
-/// part.
+/// Formats a distinguished name. Writes its comma-separated components (RDNs) in reverse order, but keeps the order of
+/// the attributes within each component.
 fn name(name: &X509Name<'_>) -> Result<String, InvalidCertificate> {
     let parts: Vec<_> = name.iter_rdn().collect();
     let mut text = String::new();
@@ -77,8 +77,8 @@ fn write_attribute(text: &mut String, attribute: &AttributeTypeAndValue<'_>) -> 
     Ok(())
 }
 
-/// Formats an object identifier in dotted-decimal notation. The library's own function gives wrong results if the
-/// number after `2.` is 40 or more.
+/// Formats an object identifier in dotted-decimal notation. The parsing library's formatter gives wrong results for
+/// identifiers that start with `2.` followed by a number of 40 or more.
 fn identifier(encoded: &[u8]) -> Option<String> {
     let mut text = String::new();
     let mut number: u128 = 0;
@@ -133,8 +133,8 @@ mod tests {
         (0..digits.len()).step_by(2).map(byte).collect()
     }
 
-    /// The first file contains DER-encoded names covering all string types, special characters, and attributes without
-    /// a keyword. The second contains JDK 17's output for those names.
+    /// `subjects.txt` contains DER-encoded names covering all string types, special characters, and attributes without
+    /// a keyword. `subjects-in-java.txt` contains JDK 17's output for those names.
     #[test]
     fn names_are_spelled_as_in_java() {
         let names = include_str!("../testdata/subjects.txt").lines();

@@ -53,7 +53,8 @@ pub(crate) enum Flaw {
 
 /// Rechecks a certificate that the TLS library rejected. The certificate is still valid if it was issued by a trusted
 /// CA, directly or through intermediates sent by the peer. Set `is_ordinary` if the library rejected an extension that
-/// this module evaluates. Without that flag, only certificates of an unusual form are accepted.
+/// this module evaluates. Without that flag, a certificate is accepted only if it is X.509 version 1, is marked as a
+/// CA, or allows any purpose.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -131,7 +132,7 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // How many more certificates may follow before policies are required.
+    // How many more certificates may follow in the chain before they must have an explicit policy.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -235,7 +236,7 @@ fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {
         .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
-/// Returns whether an issuer permits `count` intermediate certificates below its own.
+/// Returns whether an issuer's path length constraint allows `count` intermediate certificates below it.
 fn permits_below(issuer: &X509Certificate<'_>, count: usize) -> bool {
     issuer.basic_constraints().is_ok_and(|constraints| {
         let most = constraints.and_then(|constraints| constraints.value.path_len_constraint);

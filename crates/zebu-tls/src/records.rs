@@ -48,8 +48,8 @@ impl Records {
         loop {
             let taken = match wire.is_empty() {
                 true => 0,
-                // This cannot fail: the encrypted bytes are already in memory, and the decrypted data is removed from
-                // the library's buffer each time.
+                // This cannot fail: the encrypted bytes are already in memory, and each iteration drains the decrypted
+                // data from the TLS library's buffer.
                 false => self.connection.read_tls(&mut wire).unwrap_or(0),
             };
             self.connection.process_new_packets()?;

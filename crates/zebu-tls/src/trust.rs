@@ -111,7 +111,8 @@ impl Trust {
         let Err(cause) = self.check_chain(certificate, intermediates, role, now, lists) else {
             return Ok(());
         };
-        // The library cannot handle some certificates, such as X.509 version 1 certificates.
+        // The TLS library rejects some certificates that Java accepts, such as X.509 version 1 certificates, so check
+        // the rejected certificate again with our own code.
         use webpki::Error::{
             CaUsedAsEndEntity, NameConstraintViolation, RequiredEkuNotFoundContext, UnsupportedCertVersion,
             UnsupportedCriticalExtension,
@@ -211,8 +212,9 @@ impl Trust {
         let Some(revocation) = revocation else {
             return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
         };
-        // The library uses the same algorithm set for revocation lists and certificates. One algorithm in the set is
-        // allowed only for revocation lists, so `check_algorithms` refuses certificates signed with it.
+        // The TLS library uses the same set of algorithms for revocation lists and certificates. This set includes RSA
+        // with SHA-1, which is allowed only for revocation lists, so `check_algorithms` refuses certificates signed
+        // with it.
         let (algorithms, revocation) = (&self.algorithms_of_lists, Some(revocation));
         certificate.verify_for_usage(
             algorithms,
@@ -416,7 +418,7 @@ impl ServerCertVerifier for Verifier {
 #[derive(Debug)]
 enum Untrusted {
     Chain(webpki::Error),
-    /// The library cannot handle the certificate, and the certificate also has this flaw.
+    /// The TLS library cannot handle the certificate, and the fallback check in `plain_form` found this flaw.
     Unusual(Flaw),
     /// The client's certificate does not allow its key to be used for signatures.
     KeyUsage,

@@ -357,7 +357,7 @@ async fn certificate_is_accepted_within_the_policies_and_names_of_its_authority(
     };
     let policy = || critical(32, &[0x30, 7, 0x30, 5, 6, 3, 0x2a, 3, 4]);
     let inhibit_any_policy = critical(54, &[2, 1, 0]);
-    // `count` is how many more certificates may follow before policies are required.
+    // `count` is how many more certificates may follow in the chain before they must have an explicit policy.
     let require_policy_after = |count: u8| critical(36, &[0x30, 3, 0x80, 1, count]);
     let unknown = || critical(99, &[5, 0]);
     let below = |organization: &str| {
@@ -439,7 +439,7 @@ async fn purposes_of_the_certificate_count_and_those_of_its_authority_do_not() {
     }
 }
 
-/// The second client has a certificate that the TLS library would refuse on its own.
+/// Also covers a client certificate that is marked as a CA, which the TLS library would refuse on its own.
 #[tokio::test]
 async fn name_constraints_of_a_trusted_authority_do_not_count() {
     let pair = Pair::new();

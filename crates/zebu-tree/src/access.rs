@@ -64,8 +64,8 @@ fn matches_any(entry: &Id, ids: &[Id], settings: &Settings) -> bool {
     }
 }
 
-/// Returns whether an ACL entry for one SASL user also applies to another SASL user, `id`. Source:
-/// `SASLAuthenticationProvider.matches`.
+/// Returns whether a `sasl` ACL entry matches `id` regardless of user name: either `id` is the SASL superuser, or the
+/// entry is the wildcard set by `letAnySaslUserDoX`. Source: `SASLAuthenticationProvider.matches`.
 fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
     entry.scheme == SASL
         && id.scheme == SASL

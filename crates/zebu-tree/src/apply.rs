@@ -114,8 +114,8 @@ impl Tree {
         if let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
-                // Java ZooKeeper before 3.4 did not log the parent's `cversion`, so it is −1 here. In that case, the
-                // parent needs no update: its `cversion` already counts this node.
+                // Java ZooKeeper before 3.4 did not log the parent's `cversion`, so its transactions have −1 here. In
+                // that case, the parent needs no update: its `cversion` already counts this node.
                 if create.parent_cversion != -1 {
                     raise(parent, header.zxid, create.parent_cversion);
                 }

@@ -38,8 +38,8 @@ pub(crate) enum Stored<'a> {
     Null,
     /// Short data, stored inline.
     Short(&'a [u8]),
-    /// Long data, which is stored outside the node. `value` is its index, and `prefix` is its digest prefix, which is
-    /// cached because it is slow to compute.
+    /// Long data, which is stored outside the node. `value` is its index in the table of long values. `prefix` is the
+    /// CRC-32 of the node's path and data, cached because it is slow to compute.
     Long {
         value: u32,
         prefix: u32,
@@ -193,8 +193,8 @@ impl<'a> Body<'a> {
         Children::from_raw(rest.int(), rest.int(), flags & CHILDREN_IN_TABLE != 0)
     }
 
-    /// Replaces the children in the packed form of a node that already has some. This is much faster than decoding the
-    /// node and encoding it again.
+    /// Overwrites the child fields of a packed node, which must already contain these fields. This is much faster than
+    /// decoding the node and encoding it again.
     pub(crate) fn overwrite_children(bytes: &mut [u8], children: Children) {
         debug_assert!(bytes[0] & HAS_CHILDREN != 0 && children != Children::None);
         match children {

@@ -19,13 +19,13 @@ use crate::tree::NodeView;
 /// Target number of children per page. Larger pages would take longer to reread after a change; with smaller ones, a
 /// long list would need too many pages.
 const PAGE_CHILDREN: usize = 2048;
-/// Maximum number of slot groups in a page. If a parent's children are spread thinly over a large tree, a page would
-/// otherwise have to scan very many slots to find enough of them.
+/// Maximum number of slot groups (1024 slots each) that a page covers. If a parent's children are spread thinly over a
+/// large tree, filling one page would otherwise mean scanning a very large number of slots.
 const PAGE_GROUPS_MAX: usize = 64;
 /// Cost of reading one name, as a multiple of the cost of examining one slot.
 const NAME_COST: usize = 8;
 
-/// The child names read so far for one node. A listing must always be used with the same tree.
+/// A node's child list, read in batches. Holds the names read so far, and must always be used with the same tree.
 pub struct Listing {
     parent: Slot,
     /// Number of slot groups per page.
@@ -41,7 +41,8 @@ pub struct Listing {
 
 #[derive(Default)]
 struct Page {
-    /// Value of the change counter for the page's slots when the page was last read; `None` before the first read.
+    /// How many insertions and removals the page's slots had seen when the page was last read; `None` before the first
+    /// read.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,
@@ -137,5 +138,6 @@ fn read_page(nodes: &Nodes, parent: Slot, groups: core::ops::Range<usize>) -> (V
     (Value::from(&names[..]), cost)
 }
 
-/// Maximum number of children to list without a [`Listing`]. Reading that many names takes about a millisecond.
+/// Maximum number of children to list in one step, instead of in batches with a [`Listing`]. Reading that many names
+/// takes about a millisecond.
 pub const LONG_LIST: u32 = 8192;

@@ -210,7 +210,8 @@ impl Nodes {
     }
 
     /// Adds a node as a child of `parent`, and returns its slot. The root is its own parent, but not its own child.
-    /// `parent_prefix` computes the parent's digest prefix, which is cached when the first child is added.
+    /// `parent_prefix` computes the CRC-32 of the parent's path and data, which is cached when the first child is
+    /// added.
     pub(crate) fn insert(
         &mut self,
         parent: Slot,
@@ -268,8 +269,8 @@ impl Nodes {
         })
     }
 
-    /// Changes a node's properties other than its data. If `change` modifies the metadata or the children, it must
-    /// also set the digest prefix.
+    /// Changes a node's properties other than its data. If `change` modifies the metadata or the children, it must also
+    /// set `prefix`, the cached CRC-32 of the node's path and data.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -281,8 +282,8 @@ impl Nodes {
         result
     }
 
-    /// Replaces a node's data and applies `change` to its other properties. `prefix` is the digest prefix of the new
-    /// data.
+    /// Replaces a node's data and applies `change` to its other properties. `prefix` is the CRC-32 of the node's path
+    /// and its new data.
     pub(crate) fn set_data<R>(
         &mut self,
         slot: Slot,
@@ -408,9 +409,9 @@ impl Link {
     };
 }
 
-/// Number of slots in a chunk. Adding a chunk does not move the existing slots.
+/// Number of slots allocated together as one chunk. Adding a chunk does not move the existing slots.
 const CHUNK: usize = 1024;
-/// Number of slots in a group. Changes are counted per group.
+/// Number of slots in a group. Node insertions and removals are counted per group.
 pub(crate) const GROUP: usize = CHUNK;
 
 /// The positions of all nodes, indexed by slot.

@@ -48,7 +48,7 @@ pub struct Pending {
     records: HashTable<Record>,
     hash: FixedState,
     owner_rules: OwnerRules,
-    /// References to the records, oldest first. Some records may since have been replaced or removed.
+    /// References to the entries of `records`, oldest first. Some entries may since have been replaced or removed.
     order: VecDeque<Place>,
     /// For each session, the path hashes of its ephemeral nodes created or changed by prepared transactions, oldest
     /// first. Sessions without such nodes have no entry.
@@ -97,8 +97,8 @@ struct NodeState {
 }
 
 impl NodeState {
-    /// Accounts for a child created by transaction `zxid`. If `cversion` has overflowed, the node keeps the maximum
-    /// value, because applying a transaction never lowers it.
+    /// Accounts for a child created by transaction `zxid`. If the new `cversion` has wrapped around, the node keeps its
+    /// old, higher value, because applying a transaction never lowers it.
     fn add_child(&mut self, zxid: Zxid, cversion: i32) {
         if cversion > self.stat.cversion {
             self.stat.cversion = cversion;
@@ -224,7 +224,7 @@ impl Pending {
         self.records.len()
     }
 
-    /// Removes the records of all transactions up to `zxid`. Call this once they have been applied.
+    /// Forgets the pending changes of all transactions up to `zxid`. Call this once they have been applied.
     pub fn applied(&mut self, zxid: Zxid) {
         self.applied = zxid;
         while let Some(place) = self.order.front().copied()
@@ -484,8 +484,8 @@ impl Pending {
     fn delete(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str, version: i32) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
         let path = deletable(path)?;
-        // Refuse the deletion if it would crash Java servers. Such nodes can only exist if a Java leader or an older
-        // version of zebu created them.
+        // Refuse to delete a node whose deletion would crash Java servers. Such a node can exist only if a Java leader
+        // or an older version of zebu created it.
         check(!quota::is_fatal(path), ErrorCode::BadArguments)?;
         let (parent_path, _) = path::split(path).ok_or(ErrorCode::BadArguments)?;
         let parent = self.node(tree, parent_path).ok_or(ErrorCode::NoNode)?;

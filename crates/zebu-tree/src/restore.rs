@@ -37,7 +37,7 @@ const TXN_BYTES_MAX: usize = 64 << 10;
 const CHANGE_BYTES: usize = 100;
 /// Paths up to this length in bytes cannot be too deep, so their depth is not checked.
 const LONG_PATH: usize = 1000;
-/// Name of a temporary child, created and deleted only to raise its parent's child counter.
+/// Name of a temporary child, created and deleted only to raise its parent's child counter (`cversion`).
 const HELPER: &str = "zebu-child-counter";
 
 // Flags that describe a snapshot node and the steps needed to restore it.
@@ -48,14 +48,14 @@ const CREATE: u8 = 1;
 const DATA: u8 = 1 << 1;
 /// The node exists, but its ACL or ACL version differs from the snapshot.
 const ACL: u8 = 1 << 2;
-/// The node exists, but its child counter is lower than in the snapshot.
+/// The node exists, but its child counter (`cversion`) is lower than in the snapshot.
 const COUNTER: u8 = 1 << 3;
 /// The node is ephemeral or below an ephemeral node, so it is not restored.
 const LEFT_OUT: u8 = 1 << 4;
 /// The node is below [`QUOTA`]. These nodes are created first, so that the server tracks usage incrementally as it
 /// creates the other nodes. Otherwise, it would have to scan whole subtrees at once.
 const LIMITS: u8 = 1 << 5;
-/// The node is a quota's usage node, or is below one. It is created after the quota's limits.
+/// The node is a quota's `zookeeper_stats` node, or is below one. It is created after the quota's limits.
 const USAGE: u8 = 1 << 6;
 
 /// Flags that depend only on the snapshot, so they do not change when the trees are compared again.
@@ -295,8 +295,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // The parent may have no match just because one of its ancestors must be deleted and recreated. If so,
-                // `counters` contains at least that ancestor.
+                // The parent may lack a match in the snapshot only because it or an ancestor must be deleted and
+                // recreated, so look this node up by path. `counters` has an entry for each recreated node, so if it is
+                // empty, the lookup is unnecessary.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -341,8 +342,8 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a quota's usage node must be recreated. This is needed if the snapshot has limits for the quota
-    /// but the current tree does not, because the usage has then not been tracked.
+    /// Returns whether a quota's `zookeeper_stats` node must be recreated. This is needed if the snapshot has limits
+    /// for the quota but the current tree does not, because usage is not tracked without limits.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();
@@ -481,7 +482,7 @@ impl Restoration {
                 version: stat.aversion,
             });
         }
-        // If children are missing, creating them raises the counter.
+        // If children still have to be created, that raises the child counter. Otherwise, use a temporary child.
         if needs_counter && self.missing[slot as usize] == 0 {
             let mut helper = format!("{path}/{HELPER}");
             while self.wanted.find(&helper).is_some() {
@@ -498,7 +499,7 @@ impl Restoration {
         }
     }
 
-    /// Returns the minimum value of a node's child counter after the restore.
+    /// Returns the lowest value that a node's child counter (`cversion`) may have after the restore.
     fn counter(&self, slot: Slot) -> i32 {
         let counter = self.wanted.nodes.stat(slot).cversion;
         self.counters.get(&slot).map_or(counter, |other| counter.max(*other))
@@ -546,7 +547,8 @@ impl Tree {
     }
 }
 
-/// Returns whether a node is a quota's usage node, which the server maintains itself. `plan` holds the node's flags.
+/// Returns whether a node is a quota's `zookeeper_stats` node, which the server maintains itself. `plan` holds the
+/// node's flags.
 fn is_usage(plan: u8, name: &[u8]) -> bool {
     plan & USAGE != 0 && name == quota::STATS.as_bytes()
 }

@@ -18,7 +18,7 @@ use crate::Tree;
 use crate::acl_table::AclTable;
 use crate::node::Slot;
 
-/// A snapshot that is being read.
+/// A snapshot in progress: the tree's state at one zxid, read in chunks while the tree keeps changing.
 ///
 /// End it with [`Tree::end_capture`].
 pub struct Capture {
@@ -38,7 +38,7 @@ struct Progress {
     next: AtomicU32,
 }
 
-/// The active captures, with the old nodes saved for them.
+/// The snapshots in progress, with the old versions of nodes that were saved for them.
 #[derive(Default)]
 pub(crate) struct Captures {
     active: Vec<Active>,
@@ -53,7 +53,7 @@ struct Active {
     saved: BTreeMap<Slot, Option<Image>>,
 }
 
-/// The nodes saved for a finished capture. Drop this value to free their memory.
+/// The old versions of nodes that were saved for a snapshot that has now ended. Drop this value to free their memory.
 pub struct Leftovers(#[allow(dead_code, reason = "held to be dropped")] Option<BTreeMap<Slot, Option<Image>>>);
 
 /// A node as it was when the capture began.
@@ -128,8 +128,8 @@ impl Tree {
         is_done
     }
 
-    /// Ends a capture, even if its snapshot is incomplete, and returns the nodes saved for it. Freeing them takes time,
-    /// so release the tree lock before dropping them.
+    /// Ends a snapshot, even if it is incomplete, and returns the old versions of nodes that were saved for it. Freeing
+    /// them takes time, so release the tree lock before dropping them.
     #[must_use = "a statement drops it while the tree is still held"]
     pub fn end_capture(&mut self, capture: &Capture) -> Leftovers {
         let place = self
@@ -145,13 +145,13 @@ impl Tree {
         self.captures.active.len()
     }
 
-    /// Saves the node in `slot` for the active captures that have not read it yet. Must be called before a slot is
+    /// Saves the node in `slot` for each snapshot in progress that has not read it yet. Must be called before a slot is
     /// changed.
     pub(crate) fn capture(&mut self, slot: Slot) {
         self.save(slot, |tree| tree.nodes.contains(slot).then(|| tree.image(slot)));
     }
 
-    /// Hides the new node in `slot` from the active captures.
+    /// Hides the new node in `slot` from the snapshots in progress, because they began before it was created.
     pub(crate) fn capture_as_vacant(&mut self, slot: Slot) {
         self.save(slot, |_| None);
     }

@@ -18,7 +18,8 @@ pub struct Survey {
     bytes: Vec<u64>,
     /// Number of nodes in each subtree.
     nodes: Vec<u32>,
-    /// Whether a single child contains more than half of the subtree's data. [`Survey::largest`] skips these subtrees.
+    /// For each subtree, whether a single child contains more than half of its data. [`Survey::largest`] skips these
+    /// subtrees.
     is_passage: Vec<bool>,
     /// Number of slot groups that the current pass has not reached yet.
     groups_left: usize,
@@ -115,8 +116,8 @@ impl Survey {
 }
 
 impl Subtree {
-    /// Returns the path of the top node, or `None` if the node no longer exists. If another node has reused its slot
-    /// since the survey, returns the path of that node.
+    /// Returns the path of the subtree's top node, or `None` if the node no longer exists. If another node has reused
+    /// its slot since the survey, returns the path of that node.
     #[must_use]
     pub fn path(&self, tree: &Tree) -> Option<String> {
         tree.nodes.contains(self.slot).then(|| tree.path_of(self.slot))

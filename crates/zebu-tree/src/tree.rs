@@ -413,7 +413,7 @@ impl Tree {
     }
 }
 
-/// Returns a node's digest prefix, computing it if it is not cached.
+/// Returns the CRC-32 of a node's path and data, computing it if it is not cached.
 pub(crate) fn digest_prefix(path: &str, body: &Body<'_>, value: ValueRef<'_>) -> u32 {
     body.prefix.unwrap_or_else(|| digest::prefix(path, value.as_bytes()))
 }

@@ -129,15 +129,16 @@ pub(crate) struct CatchUp {
     learner: LearnerId,
     /// Last transaction in the learner's own history.
     last_zxid: Zxid,
-    /// The learner's log is known to contain every transaction in this server's history after this zxid. `None` if no
-    /// such zxid is known.
+    /// The learner's log is known to contain all of this server's transactions after this zxid. `None` if no such zxid
+    /// is known.
     logged_after: Option<Zxid>,
     /// The kind of synchronization, and the last transaction that the learner already had or has been sent. `None`
     /// until the kind is chosen.
     sent: Option<(SyncKind, Zxid)>,
     /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
-    /// Whether the last [`LogRead`] was empty ([`CatchUp::pause`]).
+    /// Whether the last [`LogRead`] was an empty one, issued only to wait until the learner has received all data sent
+    /// so far ([`CatchUp::pause`]).
     is_pausing: bool,
     portion_bytes: usize,
     /// The learner's lag when the previous batch was prepared: the history's last zxid minus the last zxid sent to the
@@ -291,8 +292,8 @@ impl CatchUp {
         Next::Read(LogRead {
             learner: self.learner,
             after,
-            // Let the log read also cover transactions that are currently in memory. New writes evict them while the
-            // log is being read and sent, so a learner given only the older ones might never catch up.
+            // Also read transactions that are still in memory. New writes evict them while the log is being read and
+            // sent, so a learner that got only the older ones from the log might never catch up.
             until: committed
                 .durable
                 .map_or(recent.base(), |durable| recent.last_until(durable)),

@@ -15,7 +15,7 @@ use crate::history::NO_HISTORY;
 use crate::members::Members;
 use crate::vote::{Ballot, NO_PROPOSAL, Vote};
 
-/// A message on the election port. The driver adds the committed configuration.
+/// A message on the election port. The driver attaches the committed configuration when it sends the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Notification {
     /// The sender's role.
@@ -140,11 +140,11 @@ struct Looking {
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that already have a leader, regardless of round.
     outside: BTreeMap<Sid, Ballot>,
-    /// For each sender, the last vote answered since this server's last broadcast.
+    /// For each sender, the last vote that this server has replied to since it last broadcast its own proposal.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
-    /// Time at which this server proposes itself if no other candidate has appeared.
+    /// If this server would rather not lead: when it proposes itself anyway, unless another candidate has appeared.
     yields_until: Millis,
     /// When this server stops waiting for the other voter in a two-voter ensemble, even if that voter is reachable.
     alone_at: Millis,
@@ -274,8 +274,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // A leader refuses a voter that has accepted a later epoch, unless the leader knows the voter's history. So
-            // send this server's history to that leader, even while proposing nobody.
+            // A leader refuses a voter that has accepted a later epoch, unless it knows how recent the voter's history
+            // is. So send that leader this server's own vote, which contains its epoch and last zxid, even though this
+            // server is not proposing a candidate yet.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -487,8 +488,9 @@ impl Election {
         if !self.members.is_known_voter(leader) {
             return None;
         }
-        // The sender may have chosen this server before it restarted. If this server has lost data since, it must not
-        // lead: followers that lack the same data could complete its quorum. Java ZooKeeper accepts such votes.
+        // The sender may have voted for this server before this server restarted. If this server has lost data since
+        // then, it must not lead: it could form a quorum with followers that lack the same data. Java ZooKeeper accepts
+        // such votes.
         if leader == self.me && self.may_lack_history_of(&notification.vote) {
             return None;
         }
@@ -527,7 +529,7 @@ impl Election {
         None
     }
 
-    /// Returns whether this server may have less history than `vote` claims for it.
+    /// Returns whether this server's history may end before the epoch and zxid stated in `vote`.
     fn may_lack_history_of(&self, vote: &Vote) -> bool {
         let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
         self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use zebu_proto::Zxid;
 
 /// Value that a server reports as its last zxid if its history cannot be trusted. Nobody votes for such a server, its
-/// promise does not count, and every leader sends it the whole tree. Zxid 0 would not work, because the leader's
-/// history in memory may begin there.
+/// acceptance of a new epoch does not count towards a quorum, and every leader sends it the whole tree. Zxid 0 would
+/// not work, because the leader's in-memory history may begin there.
 ///
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
 pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
@@ -233,7 +233,7 @@ impl LogPart {
     }
 
     /// Chooses how to synchronize a learner whose history ends at zxid `peer`. Call this only if the leader's in-memory
-    /// history picks up exactly where this part of the log ends.
+    /// history picks up exactly where these transactions end.
     pub(crate) fn plan(&self, peer: Zxid) -> SyncPlan {
         let first_behind = self.entries.first().map(|entry| entry.zxid);
         if !self.is_whole() || self.before > peer || first_behind.is_none_or(|first| first <= peer) {

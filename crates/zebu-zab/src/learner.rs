@@ -28,7 +28,7 @@ pub const LEADER_LOST: &str = "the connection to the leader is lost";
 pub enum LearnerEffect {
     /// Connect to the leader's quorum port, then call [`Peer::leader_connected`](crate::Peer::leader_connected).
     Connect(Sid),
-    /// Send a message to the leader. If it is a PING, the driver must first add the active sessions.
+    /// Send a message to the leader. If it is a PING, the driver must first add the active client sessions to it.
     Send(LearnerMessage<Bytes>),
     /// Make `acceptedEpoch` durable, then call [`Peer::accepted_epoch_saved`](crate::Peer::accepted_epoch_saved).
     SaveAcceptedEpoch(Epoch),
@@ -362,8 +362,8 @@ impl Learner {
             out.push(LearnerEffect::SaveAcceptedEpoch(epoch).into());
             return;
         }
-        // The learner has already promised this epoch, perhaps to another leader. If the promise counted twice, two
-        // leaders could both obtain a quorum.
+        // The learner has already accepted this epoch, perhaps from another leader, so its acknowledgement must not
+        // count towards a quorum. If it counted twice, two leaders could both obtain a quorum.
         self.acknowledge_epoch(None, out);
     }
 
@@ -421,15 +421,16 @@ impl Learner {
             self.stage = Stage::Syncing;
         } else {
             // This server lacks the transaction that the leader asked it to truncate to. Reconnect and request the
-            // whole tree. Reconnecting does not count as a second promise, because the epoch is already accepted.
+            // whole tree. The epoch is already accepted, so acknowledging it again will not count towards a quorum a
+            // second time.
             self.wants_snapshot = true;
             self.stage = Stage::Connecting;
             out.push(LearnerEffect::Connect(self.leader).into());
         }
     }
 
-    /// Reports that more of the leader's tree has arrived. This resets the leader's timeout, because the whole transfer
-    /// may take longer than `initLimit`.
+    /// Reports that more of the leader's tree has arrived. This resets the timeout for hearing from the leader, because
+    /// the whole transfer may take longer than `initLimit`.
     pub(crate) fn tree_comes(&mut self, now: Millis) {
         if self.stage == Stage::Loading {
             self.heard_at = now;
@@ -511,7 +512,8 @@ impl Learner {
 
     fn next_to_commit(&self) -> Zxid {
         let is_committed = |proposal: &Proposal| proposal.zxid <= self.committed;
-        // Committed proposals stay pending only during synchronization, so the search is rarely needed.
+        // Committed proposals stay in `pending` only during synchronization, so the binary search for the first
+        // uncommitted one is rarely needed.
         let next = match self.pending.front().is_some_and(is_committed) {
             true => self.pending.partition_point(is_committed),
             false => 0,
@@ -544,8 +546,10 @@ impl Learner {
         }
     }
 
-    /// Records a commit. Nothing is applied until the leader is established, because a transaction might still have to
-    /// be rolled back.
+    /// Activates the configuration received from the leader, unless it comes from an uncommitted change. In that case,
+    /// activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is already committed,
+    /// because a quorum accepted it along with the history. The version tells the two cases apart, since observers
+    /// never receive the proposal itself.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -559,17 +563,15 @@ impl Learner {
         }
     }
 
-    /// Committed proposals stay pending only during synchronization, so searching the queue is rarely necessary.
+    /// Requests that the leader's configuration be saved. This must happen before the complete history is durable,
+    /// because this server could then become leader, and would need that configuration.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
         }
     }
 
-    /// Activates the configuration received from the leader, unless it comes from an uncommitted change. In that case,
-    /// activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is already committed,
-    /// because a quorum accepted it along with the history. The version tells the two cases apart, since observers
-    /// never receive the proposal itself.
+    /// Handles `NEWLEADER`, which marks the end of the history.
     fn history_is_complete(&mut self, epoch: Epoch, out: &mut Effects) {
         if epoch != self.epoch {
             return self.leave("the leader's epoch has changed", out);

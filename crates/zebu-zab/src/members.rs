@@ -13,8 +13,8 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server knows of only from other servers. Decisions do not need a quorum in it,
-    /// but a server elected by its voters may lead.
+    /// A newer configuration that this server has only heard about from other servers. Decisions do not require a
+    /// quorum of its voters, but a server elected by those voters may lead.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -212,7 +212,8 @@ impl Members {
         })
     }
 
-    /// Returns whether `survivor` may decide alone in any of the configurations.
+    /// Returns whether `survivor` alone counts as a quorum in any of the configurations, because the only other voter
+    /// is gone.
     pub(crate) fn has_survivor(&self, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
         self.configs().any(|config| is_survivor(config, survivor, &is_gone))
     }

@@ -142,7 +142,7 @@ impl ObserverMaster {
         synced.filter_map(|observer| observer.sid)
     }
 
-    /// Returns the next part of the log to read for an observer, if any. The log is durable up to `durable`.
+    /// Returns the next request to read the on-disk log for an observer, if any. The log is durable up to `durable`.
     pub(crate) fn next_log_read(&mut self, durable: Zxid) -> Option<LogRead> {
         self.log_reads.next(durable)
     }

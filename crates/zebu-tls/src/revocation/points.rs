@@ -88,7 +88,7 @@ impl Points {
     }
 
     fn add_authority(&self, certificate: &CertificateDer<'_>) {
-        // The library cannot verify signatures using an X.509 version 1 certificate.
+        // Skip X.509 version 1 certificates too, because the TLS library cannot use them to verify signatures.
         if !plain_form::may_issue(certificate) || EndEntityCert::try_from(certificate).is_err() {
             return;
         }

@@ -103,8 +103,8 @@ impl Responders {
                 Err(failure) => undecided.push(failure.to_string()),
             }
         }
-        // Responses arrive in any order. Always report the same reason, because the log recognizes repeated refusals by
-        // their text.
+        // Responses arrive in any order, so pick the reason that sorts first. The message must be the same every time,
+        // because the log detects repeated refusals by comparing their text.
         match undecided.into_iter().min() {
             Some(reason) => Err(Unconfirmed::Undecided(reason)),
             None => Ok(()),

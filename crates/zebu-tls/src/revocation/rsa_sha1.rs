@@ -1,5 +1,6 @@
 //! RSA signatures with SHA-1. As in Java ZooKeeper, they are accepted on OCSP responses and revocation lists, because
-//! some authorities' certificates could not otherwise be checked for revocation. They are not accepted on certificates.
+//! some CAs sign these with SHA-1, and their certificates could not otherwise be checked for revocation. They are not
+//! accepted on certificates.
 
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use der::Decode;
@@ -37,7 +38,7 @@ impl SignatureVerificationAlgorithm for RsaSha1 {
 
 /// Returns whether a certificate is signed with RSA and SHA-1, or cannot be read.
 pub(crate) fn is_signed_with_sha_1(certificate: &CertificateDer<'_>) -> bool {
-    // A certificate has the same structure as a signed OCSP response.
+    // `Signed` can parse a certificate too, because its outer structure is the same as a signed OCSP response's.
     Signed::from_der(certificate).map_or(true, |signed| signed.algorithm.value() == ID.as_ref())
 }
 
@@ -76,7 +77,8 @@ mod tests {
     fn answers_and_lists_may_be_signed_with_sha_1() {
         let authority = certificate(include_str!("../../testdata/sha-1/authority.pem"));
         assert_eq!(read(ANSWER, &authority), Ok(Standing::Good));
-        // Change the certificate's status (`CertStatus`). The last byte is the tag of the date that follows the status.
+        // Tamper with the certificate's status (`CertStatus`). The last byte of the search pattern is the DER tag of
+        // the date that follows the status.
         let changed = replace(ANSWER, &[0x80, 0, 0x18], &[0x82, 0, 0x18]);
         let stranger = "the answer is not signed by the certificate's authority or on its behalf";
         assert_eq!(read(&changed, &authority), Err(stranger.to_owned()));

@@ -271,7 +271,8 @@ impl Signed {
         self.verifiers(algorithms).next().is_some()
     }
 
-    /// Returns the implementations that can verify the signature. `algorithms` may contain one for each kind of key.
+    /// Returns the verifiers for this signature's algorithm. There can be several, because `algorithms` may have one
+    /// for each type of key.
     fn verifiers(
         &self,
         algorithms: &WebPkiSupportedAlgorithms,

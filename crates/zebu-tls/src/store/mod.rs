@@ -147,7 +147,7 @@ struct SealedKey {
 }
 
 enum KeyForm {
-    /// A key with no encryption of its own. The store's password has already been checked.
+    /// A key that is not encrypted separately from the store. The store's password has already been checked.
     Plain(PrivateKeyDer<'static>),
     /// An unencrypted PEM key.
     PlainPem(PrivateKeyDer<'static>),

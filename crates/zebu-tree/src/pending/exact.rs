@@ -42,7 +42,7 @@ impl Pending {
         Some(self.record(tree.settings(), context, Ok(txn)))
     }
 
-    /// Returns the change with its final values, or `None` if it is not possible.
+    /// Returns `change` with its final values filled in, or `None` if the change can no longer be made.
     fn change_exactly(&mut self, tree: &Tree, context: &RequestContext<'_>, mut change: Txn) -> Option<Txn> {
         let zxid = context.zxid;
         match &mut change {

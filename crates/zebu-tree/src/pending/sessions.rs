@@ -88,7 +88,7 @@ impl Pending {
             all.extend(records.map(|record| String::from(&*record.path)));
         }
         all.extend(paths.iter().cloned());
-        // A path sorts after the paths of its ancestors, so the reverse order puts children before their parents.
+        // A path sorts after the paths of its ancestors, so reversing the order puts children before their parents.
         let is_there = |path: &String| self.find(path).is_none_or(|record| record.state.is_some());
         all.into_iter().rev().filter(is_there).collect()
     }

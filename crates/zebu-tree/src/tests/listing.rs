@@ -51,7 +51,7 @@ fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     let expected: BTreeSet<String> = node.children().map(String::from).collect();
     assert_eq!(names(&listing), expected);
     assert!(listing.update(&node), "nothing has changed");
-    // The same listing can also be used for another node.
+    // The same `Listing` can be reused to read another node's children.
     let node = bench.tree.node("/q").unwrap();
     while !listing.update(&node) {}
     assert_eq!(names(&listing).len(), 6667);
@@ -78,7 +78,7 @@ impl Write for Measured {
     }
 }
 
-/// The tree does not store the list, so a list shared by replies counts as additional memory.
+/// The encoded child list is not part of the tree, so it counts as additional memory even when replies share it.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

@@ -26,8 +26,8 @@ fn with_ttl_nodes() -> Settings {
     }
 }
 
-/// All records of a transaction have the same zxid. In a large table, many of them also share the hash bits that select
-/// their bucket. Removing a record must therefore compare the whole hash.
+/// All of a transaction's records in `Pending` have the same zxid. In a large table, many of them also share the hash
+/// bits that select their bucket. Removing a record must therefore compare the whole hash.
 #[test]
 fn nothing_is_pending_after_the_last_transaction_is_applied() {
     let mut bench = Bench::new(Settings::default());

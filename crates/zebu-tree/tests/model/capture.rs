@@ -83,7 +83,7 @@ fn snapshot_is_the_state_at_its_zxid() {
             }
             let at = random.below(readings.len());
             if random.one_in(40) {
-                // End this capture before its snapshot is complete.
+                // Abandon this snapshot before it is complete.
                 let reading = readings.swap_remove(at);
                 drop(pair.tree.end_capture(&reading.capture));
                 continue;

@@ -70,8 +70,8 @@ impl Server {
         }
     }
 
-    /// Restores a snapshot's tree. `random` decides how many transactions are in flight. Returns the result of the
-    /// first comparison.
+    /// Restores the tree to `wanted`, the tree from a snapshot. `random` decides how many transactions are in flight.
+    /// Returns the differences found by the first comparison of the two trees.
     fn restore(&mut self, wanted: Tree, random: &mut Random) -> Difference {
         let mut restoration = Restoration::new(wanted).unwrap();
         let mut first = None;

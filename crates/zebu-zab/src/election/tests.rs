@@ -291,7 +291,7 @@ fn an_observer_proposes_nobody_and_finds_the_leader() {
     assert_eq!(election.state(), PeerState::Observing);
 }
 
-/// Nobody announces the end of an election, so a server that takes no part in it has to keep asking.
+/// Nobody announces the end of an election, so a server that takes no part in it has to keep asking who the leader is.
 #[test]
 fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second() {
     let observer = Standing {

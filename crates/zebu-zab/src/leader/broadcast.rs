@@ -105,7 +105,7 @@ impl Leader {
         if self.phase != Phase::Broadcast {
             return;
         }
-        // Proposals are mostly committed in batches, so list the recipients only once.
+        // Proposals are usually committed in batches, so build the list of recipients only once per batch.
         let mut recipients = None;
         while let Some(proposal) = self.outstanding.front().filter(|_| !self.is_retired) {
             let zxid = proposal.zxid;
@@ -217,8 +217,8 @@ impl Leader {
             if zxid != start {
                 return self.close(id, "the learner acknowledged another epoch", out);
             }
-            // A learner acknowledges the epoch twice: first for the history, then for UPTODATE. Only the first one
-            // counts here.
+            // A learner acknowledges the epoch twice: after receiving the history, and again after UPTODATE. Only the
+            // first acknowledgement counts here.
             if learner.stage == Stage::Syncing {
                 learner.stage = Stage::Synced;
                 learner.catch_up = None;

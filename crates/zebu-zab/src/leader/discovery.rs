@@ -141,7 +141,8 @@ impl Leader {
         }
         self.enter(Phase::Promises, now);
         self.inform(out);
-        // Check immediately, because a single-server ensemble needs no promises from followers.
+        // Check for a quorum immediately, because a single-server ensemble has no followers that need to accept the
+        // epoch.
         self.check_promises(now, out);
     }
 

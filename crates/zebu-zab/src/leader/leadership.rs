@@ -45,9 +45,9 @@ impl Leader {
 
     // Timeouts and leadership checks.
 
-    /// Starts a sync. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed and a quorum has
-    /// confirmed this server's leadership since the call. Without that confirmation, another leader might have
-    /// committed transactions unknown to this server.
+    /// Starts handling a `sync` request. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed
+    /// and a quorum has confirmed this server's leadership since the call. Without that confirmation, another leader
+    /// might have committed transactions unknown to this server.
     pub(crate) fn sync(&mut self, id: SyncId, out: &mut Effects) {
         if self.phase != Phase::Broadcast {
             return;
@@ -161,8 +161,8 @@ impl Leader {
                 if is_behind {
                     Some((*id, "the learner did not acknowledge a proposal in time (syncLimit)"))
                 } else {
-                    // A learner that has received the history sends nothing until a quorum has received it too, so
-                    // silence is not an error.
+                    // A learner that has received the history sends nothing until a quorum has received it too, so do
+                    // not time it out for being silent.
                     let may_be_silent = learner.is_synced() && self.phase != Phase::Broadcast;
                     (learner.deadline < now && !may_be_silent)
                         .then_some((*id, "the learner was silent for too long (syncLimit)"))

@@ -63,8 +63,8 @@ pub enum LeaderEffect {
     SaveCurrentEpoch(Epoch),
     /// Send a message to a learner.
     Send(LearnerId, LeaderMessage<Bytes>),
-    /// Send the same message to each of these learners, which are in ascending order. With many observers, this is much
-    /// cheaper than an effect and a reference to the transaction for each.
+    /// Send the same message to each of these learners, whose ids are in ascending order. With many observers, this is
+    /// much cheaper than one effect per learner, each with its own reference to the transaction.
     SendToEach(Arc<[LearnerId]>, LeaderMessage<Bytes>),
     /// Send SNAP and the tree with all transactions applied so far. Hold back later messages to this learner until the
     /// tree has been sent.
@@ -209,7 +209,7 @@ pub struct Leader {
     /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
     round: u64,
-    /// The ping round in progress for a sync. `None` once a quorum has answered it.
+    /// The ping round that is confirming leadership for waiting `sync` requests. `None` once a quorum has answered it.
     sync_round: Option<u64>,
     syncs: VecDeque<PendingSync>,
     /// Whether the driver reads the on-disk log for learners.
@@ -227,8 +227,8 @@ pub struct Leader {
     is_retired: bool,
     /// Time of the first tick after the committed configuration named another leader.
     retired_since: Option<Millis>,
-    /// For each voter synchronized by this leader, the last transaction that may be only in the voter's snapshot. All
-    /// later transactions were sent as proposals, so they are in the voter's log.
+    /// For each voter synchronized by this leader, the last transaction that the voter may have only in a snapshot and
+    /// not in its log. All later transactions were sent as proposals, so they are in the voter's log.
     logged_after: BTreeMap<Sid, Zxid>,
     /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
     histories: BTreeMap<Sid, i64>,
@@ -236,7 +236,7 @@ pub struct Leader {
     ahead: BTreeSet<Sid>,
     /// Voters that have supported another server since this one was elected.
     elsewhere: BTreeSet<Sid>,
-    /// Whether the oracle allows this server to decide alone in a two-voter ensemble.
+    /// Whether the oracle allows this server to form a quorum on its own in a two-voter ensemble.
     may_lead_alone: bool,
     /// Whether this server was elected without the other voter's vote, in a two-voter ensemble.
     is_elected_alone: bool,
@@ -467,7 +467,7 @@ impl Leader {
     }
 
     /// Returns this server and the learners for which `has` is true, including observers. An observer may be a voter in
-    /// an uncommitted configuration, and its promises are as durable as a follower's.
+    /// an uncommitted configuration, and it saves its accepted epoch just as durably as a follower does.
     fn count_all(&self, has: impl Fn(&Learner) -> bool) -> BTreeSet<Sid> {
         let learners = self.learners.values().filter(|learner| has(learner));
         learners.filter_map(|learner| learner.sid).chain([self.me]).collect()

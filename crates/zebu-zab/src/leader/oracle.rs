@@ -6,7 +6,7 @@
 use super::*;
 
 impl Leader {
-    /// Records the oracle's decision: whether this server may decide without the other voter.
+    /// Records whether the oracle allows this server to form a quorum without the other voter.
     pub(crate) const fn oracle_said(&mut self, may_lead_alone: bool) {
         self.may_lead_alone = may_lead_alone;
     }
@@ -31,13 +31,13 @@ impl Leader {
         }
     }
 
-    /// Returns whether this server may decide without the other voter in a two-voter configuration.
+    /// Returns whether this server may form a quorum on its own in a two-voter configuration.
     pub(super) fn is_survivor(&self) -> bool {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether the oracle allows this server to decide without the voter `other`. That permission ends once
-    /// `other` has the whole history.
+    /// Returns whether this server may use the oracle's permission to form a quorum without the voter `other`. It no
+    /// longer may once `other` has the whole history.
     ///
     /// A leader elected by both servers waits for the other server before the epoch begins. Java ZooKeeper does not
     /// wait, and can lose transactions that only the other server has.

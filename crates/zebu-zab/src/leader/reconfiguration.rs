@@ -64,8 +64,8 @@ impl Leader {
             .collect()
     }
 
-    /// If the configuration has no version yet, sets it to the first zxid of this epoch, so that other servers can tell
-    /// the configuration is active. A quorum accepts the configuration together with the history.
+    /// If the configuration has no version yet, uses the first zxid of this epoch as its version, so that other servers
+    /// can tell that the configuration is active. A quorum accepts the configuration together with the history.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;

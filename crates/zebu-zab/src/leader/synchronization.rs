@@ -45,8 +45,8 @@ impl Leader {
         self.sync_limits = limits;
     }
 
-    /// Returns the next part of the log to read, if any. The driver passes the result of the read to
-    /// [`Leader::log_read`]. The read may be slow.
+    /// Returns the next request to read the on-disk log for a learner, if any. The driver passes the result of the read
+    /// to [`Leader::log_read`]. The read may be slow.
     pub(crate) fn next_log_read(&mut self) -> Option<LogRead> {
         self.log_reads.next(self.flushed)
     }

@@ -176,7 +176,7 @@ fn resigns(effects: &[Output]) -> bool {
     matches!(effects.last(), Some(RoleOutput::Ended(_)))
 }
 
-/// Server 2 has lost its disk, and with it the record of the epochs that it promised to other leaders.
+/// Server 2 has lost its disk, and with it the record of which epochs it accepted from other leaders.
 #[test]
 fn the_promise_of_an_emptied_voter_does_not_count() {
     let mut bench = Bench::new();
@@ -352,7 +352,7 @@ fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     assert_eq!(bench.sync(1), vec![ping()]);
     assert_eq!(bench.sync(2), vec![]);
     assert_eq!(bench.sync(3), vec![]);
-    // The reply does not confirm leadership for syncs that arrived after the ping was sent.
+    // The ping reply does not confirm leadership for `sync` requests that arrived after the ping was sent.
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(1), ping()]);
     assert_eq!(bench.sync(4), vec![]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(2), synced(3), ping()]);

@@ -133,7 +133,7 @@ fn an_epoch_is_higher_than_that_of_the_configuration() {
     assert_eq!(begins(Zxid(i64::MAX)), saves(2), "no ensemble has made this version");
 }
 
-/// Server 2 of a two-server ensemble is gone, and the oracle permits server 1 to decide alone.
+/// Server 2 of a two-server ensemble is gone, and the oracle permits server 1 to form a quorum on its own.
 #[test]
 fn the_survivor_of_two_servers_replaces_the_other_one() {
     for voters in [&[1, 3][..], &[1, 2, 3]] {
@@ -346,8 +346,8 @@ fn a_leader_that_finishes_its_own_removal_does_not_serve() {
     assert!(resigns(&out));
 }
 
-/// Found by the simulator: this server accepted followers but did not serve clients, because it was treated as a server
-/// that was leaving the ensemble.
+/// Found by the simulator: a leader that was itself added by the unfinished configuration change accepted followers but
+/// did not serve clients, because it was treated as a server that was leaving the ensemble.
 #[test]
 fn a_server_that_joins_with_the_change_it_finishes_leads() {
     let change = config(&[1, 4, 5], LAST);
