@@ -32,7 +32,7 @@ use crate::shared::Shared;
 use crate::snapshot_requests::{Asker, Request};
 use crate::thread::guarded;
 
-/// Bytes of node data encoded each time the applied state is locked. Encoding this much takes a few hundred
+/// How many bytes of node data are encoded each time the tree is locked. Encoding this much takes a few hundred
 /// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 
@@ -60,7 +60,8 @@ pub(crate) struct Snapshots {
     logged: Zxid,
 }
 
-/// The tree state captured for a snapshot, with the tree's generation number.
+/// The tree state captured for a snapshot, and the tree's generation number, which changes whenever the tree is
+/// replaced.
 struct Taken {
     capture: Capture,
     generation: u64,
@@ -93,7 +94,7 @@ pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFil
         .unwrap_or_else(|_| Err("the server is stopping".to_owned()))
 }
 
-/// How long a snapshot waiting on the log may take to notice a shutdown.
+/// Maximum time for a snapshot that is waiting for the log to notice that the server is shutting down.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State that the snapshot thread shares with [`Snapshots`].
@@ -148,8 +149,9 @@ struct Due {
     txns: u64,
     /// A snapshot may be due once the number of transaction bytes logged since startup exceeds this value.
     log_bytes: u64,
-    /// Total bytes logged as of the last snapshot, and the log growth required for the next snapshot, as a percentage
-    /// of the tree size. `None` after startup, when the log's growth since the last snapshot is unknown.
+    /// Two values: the total bytes logged as of the last snapshot, and how much the log must grow before the next one,
+    /// as a percentage of the tree size. `None` after startup, when the log's growth since the last snapshot is
+    /// unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -201,8 +203,8 @@ impl Snapshots {
             logged: Zxid::ZERO,
         };
         snapshots.draw(0, 0);
-        // Include replayed transactions in the count. Otherwise, a server that restarts often would have to replay more
-        // at each start.
+        // Count replayed transactions toward the next snapshot. Otherwise, a server that restarts often would have to
+        // replay more at each start.
         let replayed = shared.stats.startup.txns.read().total;
         snapshots.due_at.txns = snapshots.due_at.txns.saturating_sub(replayed);
         snapshots.due_at.growth = None;
@@ -307,7 +309,8 @@ impl Snapshots {
             Err(error) => {
                 let (std::sync::mpsc::TrySendError::Full(taken) | std::sync::mpsc::TrySendError::Disconnected(taken)) =
                     error;
-                // The capture has just started and holds no saved nodes yet, so it is cheap to drop.
+                // The snapshot has only just started, so the tree has not saved any old node versions for it yet, and
+                // dropping it is cheap.
                 drop(tree.end_capture(&taken.capture));
                 false
             }
@@ -365,7 +368,8 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
     }
 }
 
-/// Writes a captured state to a snapshot, then releases the capture. Returns `None` if the snapshot was abandoned.
+/// Writes the captured tree state to a snapshot file, then frees the node versions that the tree saved for it. Returns
+/// `None` if the snapshot was abandoned.
 fn write_capture(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotFile>, StoreError> {
     let _working = activity::during(Activity::WriteSnapshot);
     let writing = work.writing.lock();

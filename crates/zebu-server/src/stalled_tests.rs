@@ -310,8 +310,8 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// The node thread cannot wait for a client to read its replies, so it must not serve large child lists. Otherwise, it
-/// would have to disconnect a client that requests 64 MiB of them after a write.
+/// The node thread cannot wait for a client to read its replies, so it must not answer requests for large child lists.
+/// Otherwise, it would have to disconnect a client that follows a write with requests for 64 MiB of such lists.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -339,7 +339,8 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(lens.skip(1).collect::<Vec<_>>(), [4, 4 + 4 * (4 + 10_001), 4]);
 }
 
-/// A thread that waited for the list would keep the applied state locked, and could not serve its other connections.
+/// A connection thread must not block while another thread reads a long child list. If it did, it would keep the tree
+/// locked and could not serve its other connections.
 #[test]
 fn clients_are_served_while_another_thread_reads_a_long_list() {
     const CHILDREN: u32 = (zebu_tree::LONG_LIST + 1).next_multiple_of(100);
@@ -354,7 +355,7 @@ fn clients_are_served_while_another_thread_reads_a_long_list() {
     }
     let shared = &running.server.shared;
     let generation = shared.replica.tree_generation();
-    // The time is far in the future, so that the list is not removed as unused before the first request.
+    // Pass a time far in the future, so that the child list is not evicted as unused before the first request.
     let list = shared.long_lists.get("/long".to_owned(), generation, Millis(u64::MAX));
     let reading = list.listing.lock();
     let mut lister = Client::new(running.address, 30_000);
@@ -371,7 +372,7 @@ fn neither_words_nor_reads_wait_for_the_node() {
     let running = start(|_| {});
     let mut client = Client::new(running.address, 30_000);
     let release = running.stall();
-    // The four-letter word `dump` needs data from the node thread.
+    // The `dump` command needs data from the node thread.
     let mut dump = support::connect(running.address);
     dump.write_all(b"dump").unwrap();
     until("it is being answered", || running.server.shared.conns.lock().len() == 2);

@@ -66,8 +66,8 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
         is_tight: shared.limits.is_tight(),
         is_crowded: shared.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
-        // Only followers and observers close silent connections; on other servers the session itself expires. Skip this
-        // right after a process pause, because client messages may still be waiting in the sockets.
+        // Only followers and observers close silent connections; on other servers the session itself expires. Do not
+        // close them right after the process was paused, because client messages may still be waiting in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
             && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
@@ -109,7 +109,7 @@ struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.
     is_tight: bool,
-    /// Whether large requests are waiting for other requests to finish arriving.
+    /// Whether large requests are waiting for memory that is held by other, partly received requests.
     is_crowded: bool,
     /// Time limit for a client to request a session, in milliseconds. Also the interval at which silent connections are
     /// checked.

@@ -65,7 +65,7 @@ pub enum Bug {
     FailedFsyncRetried,
     /// A server follows a leader from an older epoch, and the leader accepts it.
     EpochGoesBack,
-    /// After a pause, a leader steps down without first proposing the transactions that it has prepared.
+    /// After its process was paused, a leader steps down without first proposing the transactions that it has prepared.
     ProposedLate,
     /// A learner accepts any reconnecting client's session without asking the leader whether the session exists.
     SessionsUnasked,
@@ -79,7 +79,7 @@ pub enum Bug {
     /// one.
     LastSeenForgotten,
     /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement on a later
-    /// start, even though another implementation has used the directory in between.
+    /// start, even though another ZooKeeper implementation has used the directory in between.
     InstallCompletedLate,
     /// ZOOKEEPER-4643: before a learner has the leader's history, it saves the leader's epoch in the file that Java
     /// reads. A Java server started on these files then claims to have that epoch's history.
@@ -106,14 +106,16 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server forgets a configuration change in its log because it saves a leader's later, unlogged one.
+    /// A server forgets a configuration change that is in its log, because it overwrites the saved configuration with a
+    /// later one from the leader that it has not logged yet.
     LoggedListReplaced,
-    /// A server forgets a configuration change in its log before a leader's tree has replaced that log.
+    /// A server forgets a configuration change that is still in its log, without waiting until the leader's tree has
+    /// replaced that log.
     LoggedListDropped,
     /// A follower forwards a late write from an observer after the client has moved to another server.
     LateWritePassedOn,
-    /// After a pause, a server declares other servers silent without first reading the messages they sent during the
-    /// pause.
+    /// After its process was paused, a server treats other servers as unresponsive without first reading the messages
+    /// they sent during the pause.
     PauseJudged,
     /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,

@@ -174,7 +174,7 @@ impl Machine {
         }
     }
 
-    /// Reads part of the log without checking for gaps.
+    /// Reads a range of transactions from the log without checking for gaps.
     pub(crate) fn log_part_with_holes(&self, after: Zxid, until: Zxid) -> Stored<Option<LogPart>> {
         let (mut before, mut entries) = (None, Vec::new());
         for file in self.store.logs()? {
@@ -202,8 +202,8 @@ fn cut_files(store: &Store, last: Zxid) -> Stored<()> {
     }
 }
 
-/// Returns the transaction as a server with this fault would decode it. The misdecoded transaction has no digest, so
-/// that the server does not detect the fault.
+/// Returns the transaction as a server with the fault `bug` would decode it, or `None` if the fault does not affect it.
+/// The misdecoded transaction has no digest, so that the server does not detect the fault.
 pub(crate) fn understood(bug: Option<Bug>, txn: &Bytes) -> Option<Bytes> {
     if !matches!(bug, Some(Bug::CreateSkippedInMulti | Bug::DivergenceUnnoticed)) {
         return None;

@@ -81,7 +81,8 @@ pub struct Plan {
     pub fault_ms_max: u64,
     /// Maximum interval between injected disk space shortages, in virtual milliseconds. `None` disables them.
     pub low_disk_ms_max: Option<u64>,
-    /// How far a server's disk may lag while other servers commit transactions, in bytes of unlogged transactions.
+    /// How far a server's disk may lag behind while other servers commit transactions, measured in bytes of
+    /// transactions not yet logged.
     pub unlogged_bytes_max: usize,
     /// Zxid counter value at which an epoch is exhausted. `None` uses the real limit.
     pub counter_end: Option<u32>,
@@ -349,7 +350,7 @@ pub struct Report {
     pub wipes: u64,
     /// Number of writes that were refused because the leader's disk was nearly full.
     pub refused: u64,
-    /// Number of startups at which a Java server would have loaded the same state.
+    /// Number of startups at which a Java server would have loaded the same state as zebu.
     pub starts_for_both: u64,
     /// Number of times that a server was started as a Java server.
     pub java_starts: u64,

@@ -31,7 +31,8 @@ pub(crate) struct Process {
     pub(crate) machine: Machine,
     /// Whether the member has input that it has not processed yet.
     pub(crate) is_turn_due: bool,
-    /// Number of turns in a row without a pause between them. A high count means that the server is in a busy loop.
+    /// Number of consecutive times that the member has run and then asked to run again immediately. A high count means
+    /// that the server is in a busy loop.
     pub(crate) restless_turns: u32,
     /// When to stop waiting for other servers during shutdown. Set when an operator stops the process.
     pub(crate) ends_by: Option<u64>,

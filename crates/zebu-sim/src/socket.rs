@@ -20,7 +20,7 @@ struct Inner {
     id: ConnId,
     ids: Arc<[Id]>,
     session: RefCell<Option<Arc<SessionHandle>>>,
-    /// Number of requests that the node has received but not answered yet.
+    /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
 }
 
@@ -53,13 +53,13 @@ impl Socket {
         self.0.session.borrow().clone()
     }
 
-    /// Returns whether the node has answered all requests from this connection. If so, reads can be answered without
+    /// Returns whether the server has answered all requests from this connection. If so, reads can be answered without
     /// waiting.
     pub(crate) fn is_idle(&self) -> bool {
         self.0.in_flight.get() == 0
     }
 
-    /// Adds `requests` to the number of requests that the node has not answered yet.
+    /// Adds `requests` to the number of requests that the server has not answered yet.
     pub(crate) fn hands_over(&self, requests: usize) {
         self.0.in_flight.set(self.0.in_flight.get() + requests);
     }

@@ -152,13 +152,14 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
     campaign("low-disks-of-five", 10);
 }
 
-/// These seeds failed in earlier campaigns. With the first, a leader learned late that a quorum had stored its history.
-/// With the next two, a leader completed a membership change that left it ineligible to lead. With 36301081, a follower
-/// applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped server asked
-/// for the leader so rarely that it missed every one of a series of short epochs. With 54023535, the checks that assume
-/// no faults began while the leader was still shutting down. With 57000643, a torn log file that a Java server had left
-/// in place was later mistaken for damage. With 57026651, the simulator tore a gap into a Java server's unsynced log.
-/// With the last, a wiped server led again because its former followers still named it as their leader.
+/// These seeds failed in earlier campaigns. With 84443, a leader learned late that a quorum had stored its history.
+/// With 80932 and 86879, a leader completed a membership change that left it ineligible to lead. With 36301081, a
+/// follower applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped
+/// server asked who the leader was so rarely that it missed a whole series of short epochs. With 54023535, the checks
+/// that assume no faults began while the leader was still shutting down. With 57000643, a partly written log file that
+/// a Java server had left in place was later mistaken for a corrupt one. With 57026651, the simulator left a gap in a
+/// Java server's unsynced log. With 58003052, a wiped server became leader again because its former followers still
+/// named it as their leader.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [

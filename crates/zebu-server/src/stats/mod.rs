@@ -89,7 +89,7 @@ pub(crate) struct ConnectionCounts {
     pub(crate) dropped: Counter,
     /// Number of connections closed because they did not request a session in time.
     pub(crate) sessionless_expired: Counter,
-    /// Token deficit in the connection throttle's bucket, sampled at each accepted handshake.
+    /// Number of tokens missing from the connection throttle's token bucket, sampled at each accepted handshake.
     pub(crate) token_deficit: Distribution,
 }
 
@@ -144,12 +144,12 @@ pub(crate) struct LogCounts {
 /// Node thread metrics.
 #[derive(Default)]
 pub(crate) struct NodeCounts {
-    /// Duration of each node thread step in microseconds, excluding disk waits. The node thread cannot answer clients
-    /// during a step.
+    /// Duration of each step (one iteration of the node thread's loop) in microseconds, excluding disk waits. The node
+    /// thread cannot answer clients during a step.
     pub(crate) step_us: Distribution,
     /// How long requests wait in the node thread's queue, in milliseconds.
     pub(crate) queue_ms: Distribution,
-    /// Number of requests that the node thread takes from its queue in one step.
+    /// Number of requests that the node thread takes from its queue in one batch.
     pub(crate) taken: Distribution,
     /// Number of transactions that the server applies in one batch.
     pub(crate) applied: Distribution,

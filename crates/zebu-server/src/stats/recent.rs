@@ -13,7 +13,7 @@ use super::Distribution;
 
 /// Interval between copies of a histogram's counts.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(120);
-/// Number of copies kept. With this many, "recent" means the last 8 to 10 minutes.
+/// Number of copies kept. Together, they cover the last 8 to 10 minutes.
 const COPIES: usize = 5;
 
 /// A histogram's earlier counts, oldest first.

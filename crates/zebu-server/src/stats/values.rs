@@ -148,8 +148,8 @@ impl Reading {
 const EXACT: u64 = 16;
 /// Number of histogram buckets between consecutive powers of two.
 const STEPS: usize = 8;
-/// Number of histogram buckets: one for each exact value, then eight for each power of two from 2^4 to 2^31. The last
-/// bucket also counts all larger values.
+/// Number of histogram buckets: one for each value below 16, then eight for each power of two from 2^4 to 2^31. The
+/// last bucket also counts all larger values.
 const BUCKETS: usize = 16 + 28 * STEPS;
 
 /// Minimum, maximum, sum and count of measured values, with a histogram. Quantiles from the histogram are accurate to

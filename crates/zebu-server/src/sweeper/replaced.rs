@@ -68,8 +68,9 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Lowers the recorded sizes for connections that have sent their replies or closed since the last measurement.
-    /// Otherwise, the server would keep closing connections until the next measurement.
+    /// Lowers the recorded memory use of connections that have sent their replies or closed since the last measurement.
+    /// Otherwise, memory would still appear low, and the server would keep closing connections until the next
+    /// measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();
         self.by_conn.retain(|id, bytes| {

@@ -211,7 +211,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut client = Client::new(server.client_address(), 30_000);
-        // The handshake reply may reach the client before the node thread has finished its step and counted the reply.
+        // The client may receive the handshake reply before the node thread has counted it.
         until("the handshake is counted", || server.shared.stats.sent.get() == 1);
         let packet = |scheme| [&[0; 4][..], &string(scheme), &buffer(b"me:secret")].concat();
         let conn = server.shared.conns.lock().values().next().unwrap().clone();

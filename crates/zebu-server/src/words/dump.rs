@@ -17,7 +17,7 @@ use crate::events::{NodeEvent, ServerNode};
 use crate::java_text::{Address, Date};
 use crate::shared::{ServerRole, Shared};
 
-/// Number of sessions the node thread copies in one go. A full page takes about 10 µs.
+/// Number of sessions that the node thread copies at a time. Copying this many takes about 10 µs.
 const SESSIONS_PAGE: usize = 512;
 /// Number of paths read from the tree each time the tree is locked.
 const PATHS_PAGE: usize = 256;

@@ -224,7 +224,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
         Word::Stmk(mask) => overview::set_trace_mask(shared, mask),
         Word::Srvr => overview::server(shared),
         Word::Srst => {
-            // Unlike `srst`, the equivalent admin command does not reset the proposal statistics.
+            // `srst` also resets the proposal statistics, which the equivalent admin command does not.
             if shared.role() == ServerRole::Leader {
                 shared.leader_stats.reset_proposals();
             }

@@ -18,7 +18,7 @@ use crate::{deaf, garbage, slow, wire};
 
 /// Number of hostile connections in an attack.
 pub(crate) const CONNECTIONS: usize = 10_000;
-/// Number of file descriptors that the process needs for other purposes.
+/// Number of file descriptors that the process needs in addition to the hostile connections.
 const OTHER_FILES: u64 = 200;
 /// Maximum number of concurrent connection attempts. The listen backlog has only a thousand entries.
 const CONNECTING_MAX: usize = 200;

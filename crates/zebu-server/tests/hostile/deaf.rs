@@ -9,8 +9,9 @@ use crate::attack::{self, Attack};
 use crate::wire;
 use crate::witness::{self, LARGE, SMALL};
 
-/// How much the server's memory may grow because of unread replies and events. The server caps them at 384 MiB in total
-/// and 16 KiB per connection. Measurements show that buffers and allocator overhead can triple this.
+/// How much the server's memory may grow because of unread replies and events. The server caps them at 384 MiB in
+/// total, after which each connection may hold only 16 KiB. Measurements show that buffers and allocator overhead can
+/// triple the memory used.
 pub(crate) const UNSENT_BYTES_MAX: u64 = 1500 << 20;
 /// Number of requests that each connection sends without waiting for replies.
 const REQUESTS: i32 = 64;

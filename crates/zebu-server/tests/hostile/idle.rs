@@ -26,8 +26,8 @@ const REQUESTS: i32 = 100;
 /// Opens all sessions, waits for all replies, and then measures the server's memory.
 pub(crate) fn run() -> Result<(), Failed> {
     let count = attack::connections() - WARM_UP;
-    // Disable huge pages. With them, memory grows in 2 MiB steps per size class and thread, which can amount to half
-    // the memory of all sessions.
+    // Disable huge pages. With them, memory grows in 2 MiB steps for each allocator size class and thread, which can
+    // add up to half as much memory as all sessions use.
     let target = Target::start_with(&[("MIMALLOC_ALLOW_THP", "0")]);
     let (_, no_rounds) = watch::channel(0);
     let attack = Attack::new(target.address(), no_rounds, count);

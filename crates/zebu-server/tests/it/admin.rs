@@ -15,7 +15,7 @@ use crate::{Running, start};
 
 /// HTTP header that authenticates a request as the superuser.
 pub(crate) const SUPER: &str = "authorization: digest super:secret\r\n";
-/// `super:` followed by the hash of `super:secret`, as in the configuration.
+/// `super:` followed by the hash of `super:secret`, in the form used in the server's configuration.
 pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 /// An admin server response.

@@ -84,8 +84,8 @@ fn resuming_a_session_takes_fewer_tokens_than_creating_one() {
         throttle.fill_time_ms = 3_600_000;
         throttle.weight_enabled = true;
     });
-    // The bucket has six tokens. A new session takes three of them. Resuming a session takes two, so only one of the
-    // two attempts can succeed.
+    // The connection throttle's bucket holds six tokens. A new session takes three. Resuming a session takes two, so
+    // only the first of the two attempts to resume can succeed.
     let first = client(&running).unwrap();
     let resume = || Client::with_session(running.address, 10_000, first.session, &first.password);
     assert!(resume().is_some());

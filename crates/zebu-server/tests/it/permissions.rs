@@ -44,8 +44,8 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// For each permission, uses the client `anybody` to create a node under `folder` that grants the permission to the
-/// given id only. Returns which operations `client` can perform on each node.
+/// For each permission, creates a node under `folder` whose ACL grants only that permission, and only to `id`. The
+/// `anybody` client creates the nodes. Returns which operations `client` can perform on each node.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
     PERMISSIONS.map(|permission| {

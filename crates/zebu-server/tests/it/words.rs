@@ -16,7 +16,7 @@ macro_rules! java {
     };
 }
 
-/// Starts a server configured like the Java server in the recording.
+/// Starts a server configured like the Java server whose replies were recorded.
 fn start_as_recorded() -> Running {
     start(|config| {
         config.tick_time_ms = 2000;
@@ -27,7 +27,8 @@ fn start_as_recorded() -> Running {
     })
 }
 
-/// The clients that were connected during the recording: two with sessions, and one that sends nothing.
+/// The clients that were connected when the Java server's replies were recorded: two with sessions, and one that sends
+/// nothing.
 struct Scenario {
     a: Client,
     b: Client,
@@ -167,7 +168,7 @@ fn mntr_has_the_keys_of_java() {
     assert_eq!(first.next(), Some("zk_server_state"));
 }
 
-/// Repeats the requests from the recording, then checks the values that monitoring tools read.
+/// Repeats the requests that were sent to the recorded Java server, then checks the values that monitoring tools read.
 #[test]
 fn mntr_reports_the_values_of_the_scenario() {
     let running = start_as_recorded();
@@ -288,7 +289,7 @@ fn missed_events_are_counted() {
     }
     let after = monitor();
     let growth = |key: &str| after[key] - before[key];
-    // The reply to the client and the reply to the second four-letter word are packets too.
+    // Besides the events, two more packets are counted: the reply to the client and a reply to `mntr`.
     assert_eq!(growth("zk_packets_sent"), i64::from(MISSED) + 2);
     // Each event consists of a header, type, state and path.
     assert_eq!(growth("zk_watch_bytes"), i64::from(MISSED) * (16 + 8 + 4 + 12));

@@ -85,7 +85,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // Print nothing: the violation already includes the failed assertion's message.
+    // Do not print panics: the reported violation already includes the failed assertion's message.
     panic::set_hook(Box::new(|_| {}));
     let plans: Vec<(&str, Plan)> = Plan::ALL
         .into_iter()
@@ -154,7 +154,7 @@ fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
     violations.is_empty()
 }
 
-/// For each injected fault, prints how many seeds were needed to find it.
+/// For each injected fault, prints how many seeds the simulator needed to detect it.
 fn find_bugs(options: &Options, plans: &[(&str, Plan)]) {
     let is_wanted = |bug: &Bug| options.bug.as_ref().is_none_or(|name| *name == format!("{bug:?}"));
     let bugs: Vec<Bug> = Bug::ALL.into_iter().filter(is_wanted).collect();

@@ -19,7 +19,7 @@ pub(crate) use self::sessions::Given;
 /// it.
 #[derive(Default)]
 pub(crate) struct Checker {
-    /// All committed transactions in order, and the state after each of them.
+    /// All committed transactions in order, and a hash of the state after each of them.
     committed: Vec<Zxid>,
     states: Vec<u64>,
     reference: Reference,
@@ -27,13 +27,13 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes whose clients reconnected before getting a reply, keyed by the data written. The value is the zxid of the
-    /// next state the client saw, and the epoch of the server that sent that state.
+    /// Writes whose clients reconnected before getting a reply, keyed by the data written. Each value holds the zxid of
+    /// the first state that the client saw after reconnecting, and the epoch of the server that sent that state.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions for which a leader received a request between deciding to close them and proposing the close. Each is
-    /// paired with that leader's epoch.
+    /// Sessions for which a leader received a request after it had decided to close them, but before it proposed the
+    /// close. Each is paired with that leader's epoch.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -76,7 +76,7 @@ impl Checker {
         self.leaders.contains_key(&epoch)
     }
 
-    /// Returns the last committed transaction, and the state after it.
+    /// Returns the last committed transaction, and a hash of the state after it.
     pub(crate) fn state(&self) -> (Zxid, u64) {
         let last = self.committed.last().copied().unwrap_or(Zxid::ZERO);
         (last, self.states.last().copied().unwrap_or_else(Reference::empty_state))
@@ -186,7 +186,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Checks that an actively serving server applies the committed transactions in order (I2), and with the same
+    /// Checks that a server that is serving clients applies the committed transactions in order (I2), and gets the same
     /// result as all other servers (I7).
     pub(crate) fn applied(&self, sid: Sid, before: Zxid, zxid: Zxid, state: u64) -> Verdict {
         let Ok(at) = self.committed.binary_search(&zxid) else {
@@ -222,8 +222,8 @@ impl Checker {
         ))
     }
 
-    /// Records that the leader has applied a transaction. An operator's transaction has no client connection to reply
-    /// on, so it counts as acknowledged at this point.
+    /// Records that the leader has applied a transaction. If an operator requested the transaction, there is no client
+    /// connection to reply on, so it counts as acknowledged at this point.
     pub(crate) fn answered_by_leader(&mut self, zxid: Zxid) {
         if self.reference.is_operators(zxid) {
             self.acknowledged.insert(zxid);

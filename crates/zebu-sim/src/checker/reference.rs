@@ -97,7 +97,7 @@ impl Reference {
             .is_some_and(|record| record.session == OPERATOR && record.op != OpCode::CreateSession)
     }
 
-    /// Applies the next transaction. Returns the resulting state.
+    /// Applies the next transaction. Returns a hash of the resulting state.
     pub(super) fn commit(&mut self, zxid: Zxid, txn: &[u8]) -> Result<u64, String> {
         let record = TxnRecord::decode(txn).map_err(|error| format!("{zxid} cannot be read: {error}"))?;
         let mut changed = Changed::default();

@@ -16,7 +16,7 @@ pub(crate) struct Sessions {
     open: BTreeSet<SessionId>,
     /// For each closed session, the transaction that closed it and the commit time.
     closed: BTreeMap<SessionId, (u64, Zxid)>,
-    /// Each session's client, and whether that client restarts its xids on each connection.
+    /// Each session's client, and whether that client restarts its xid numbering on each connection.
     clients: BTreeMap<SessionId, (usize, bool)>,
     ephemerals: BTreeMap<String, SessionId>,
     /// For each session, the last request that took effect.
@@ -163,7 +163,7 @@ impl Sessions {
 pub(crate) struct Given {
     pub(crate) session: SessionId,
     pub(crate) client: usize,
-    /// Whether the client restarts its xids on each connection.
+    /// Whether the client restarts its xid numbering on each connection.
     pub(crate) counts_anew: bool,
     pub(crate) is_new: bool,
     /// When the handshake started.

@@ -47,8 +47,8 @@ pub(crate) fn received(dump: &Dump) -> Tree {
     let mut loader = Loader::new(Settings::default());
     let mut at = 0;
     loop {
-        // The tree is in snapshot file format and ends with that format's end marker. It lacks the signature that
-        // follows a tree in the network format.
+        // The tree is in the snapshot file format and ends with that format's end marker. Unlike a tree in the network
+        // format, it is not followed by a signature.
         let (part, used) = match stream.decode(&dump.bytes[at..]) {
             Ok(Some(part)) => part,
             Ok(None) => break,

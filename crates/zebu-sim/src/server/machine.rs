@@ -49,7 +49,7 @@ impl Kept {
     }
 }
 
-/// Simulated conditions for one call into the member: the time, disk faults and power failures.
+/// Simulated conditions for one call into the server's protocol code: the time, disk faults and power failures.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conditions {
     pub(crate) now: Now,
@@ -89,7 +89,7 @@ pub(crate) struct Machine {
     pub(crate) kept: Rc<RefCell<Kept>>,
     pub(crate) random: Random,
     pub(crate) conditions: Conditions,
-    /// Time spent so far in the current call into the member, in virtual milliseconds.
+    /// Time spent so far in the current call into the server's protocol code, in virtual milliseconds.
     pub(crate) busy_ms: u64,
     /// Actions that affect other servers, clients or the checker, each with the value of `busy_ms` when the action was
     /// queued.
@@ -127,7 +127,7 @@ pub(crate) struct Machine {
     pub(crate) is_java: bool,
     /// Whether to inject frequent power failures while this server installs or logs a leader's history.
     pub(crate) is_interrupted: bool,
-    /// Whether some transactions may exist only in memory.
+    /// Whether some transactions may exist only in memory, because observers are configured not to write a log.
     pub(crate) may_skip_log: bool,
     /// Whether this server acknowledges each transaction in a history before acknowledging the history as a whole.
     pub(crate) acknowledges_early: bool,
@@ -201,7 +201,8 @@ impl Machine {
         self.steps.push((self.busy_ms, step));
     }
 
-    /// Extends the current call into the member by a random duration of up to `ms_max`.
+    /// Simulates work that takes a random time of up to `ms_max`, and adds that time to the duration of the current
+    /// call.
     fn take_time(&mut self, ms_max: u64) {
         self.busy_ms += self.random.between(1, ms_max);
         self.outbox.now = Host::now(self).mono;
@@ -305,7 +306,7 @@ impl Machine {
         write_snapshot(&self.store, &dump)
     }
 
-    /// Starts a snapshot while the tree is still ahead of the log.
+    /// Starts a snapshot while the tree still contains transactions that are not in the log yet.
     pub(crate) fn begin_snapshot(&mut self) {
         if self.unwritten_snapshot.is_none() {
             let dump = dump(self.replica.tree_mut());

@@ -39,7 +39,7 @@ impl fmt::Debug for Packet {
     }
 }
 
-/// An action recorded by a machine for the simulated world to carry out.
+/// An action that a simulated server has recorded for the simulator to carry out.
 #[derive(Debug)]
 pub(crate) enum Step {
     // Messages to other servers.

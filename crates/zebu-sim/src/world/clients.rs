@@ -60,7 +60,7 @@ pub(super) struct Client {
     own: Vec<String>,
     /// Send timestamps of recently answered requests.
     answered: VecDeque<u64>,
-    /// Xids and error codes of the answered requests, for scenarios.
+    /// Xids and error codes of the answered requests, for scripted scenarios to check.
     pub(super) results: Vec<(Xid, i32)>,
 }
 
@@ -217,7 +217,8 @@ pub(super) fn create<'a>(path: &'a str, mode: CreateMode, data: &'a [u8]) -> Cre
     }
 }
 
-/// Returns whether a client restarts its xids on each connection, as some client libraries do.
+/// Returns whether a client numbers its requests (xids) from the beginning on each new connection, as some client
+/// libraries do.
 const fn counts_anew(number: usize) -> bool {
     number % 2 == 1
 }
@@ -704,8 +705,8 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
-                // If a client restarts its xids, the refusal may be for a request with the same xid on an earlier
-                // connection. See `Learning::requester_of` in `zebu-node`.
+                // If a client restarts its xid numbering on each connection, the refusal may be for a request with the
+                // same xid on an earlier connection. See `Learning::requester_of` in `zebu-node`.
                 self.write_refused(asked.at, data.filter(|_| !counts_anew(number)))?;
             }
             What::Write { data, names_path } => {

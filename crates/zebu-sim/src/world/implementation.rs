@@ -29,8 +29,9 @@ pub(super) struct Private {
     is_left_by_java: bool,
     /// Files that only zebu reads, with their contents. They are hidden while a Java server runs.
     aside: BTreeMap<PathBuf, Vec<u8>>,
-    /// Log files whose tail was torn by a power failure before a Java server started. Java ZooKeeper leaves such files
-    /// unchanged. Each entry holds the original contents and the contents seen by the simulated Java server.
+    /// Log files whose last write was left incomplete by a power failure before a Java server started. Java ZooKeeper
+    /// leaves such files unchanged. Each entry holds the original contents and the contents seen by the simulated Java
+    /// server.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
@@ -113,8 +114,8 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // Recovery has synced the log that a Java server left. From now on, a simulated power failure may again
-            // lose any unsynced sector, not only the last ones.
+            // Recovery has synced the log left behind by a Java server. From now on, a simulated power failure may
+            // again lose any unsynced sector, not only the last ones.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -201,7 +202,8 @@ impl World {
     }
 }
 
-/// Removes a log file's torn tail, which Java does not read. Returns the file if anything was removed.
+/// Removes the incompletely written end of a log file, which Java does not read. Returns the file if anything was
+/// removed.
 fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)> {
     let torn = disk.contents(&path)?;
     let cut = torn[..java::end_of_log(&torn)].to_vec();
@@ -253,7 +255,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // The simulated Java server uses zebu's code to refill a wiped disk, so it needs the `zebu.refilling` marker.
+    // The simulated Java server uses zebu's code to get lost data back from the leader, so it needs the
+    // `zebu.refilling` marker.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

@@ -18,7 +18,7 @@ impl World {
             return Ok(());
         }
         // If a server's wall clock is set back, two of its processes can get the same start timestamp. They would then
-        // generate the same session ids, as in Java ZooKeeper.
+        // generate the same session ids, as in Java ZooKeeper, so advance the clock until the timestamp is unique.
         while !self.started_at.insert((index, self.now_at(index).wall.0)) {
             self.servers[index].wall_ahead += 1;
         }
@@ -69,8 +69,8 @@ impl World {
         }
         let node = NodeConfig {
             sid: server.sid,
-            // Do not draw the salt from the simulation's random number generator, because that would change all later
-            // random decisions.
+            // Do not take the salt for session ids from the simulation's random number generator, because that would
+            // change all later random decisions.
             session_salt: u16::try_from(server.generation * 251 % 65_536).unwrap_or(0),
             tick_ms: TICK_MS,
             session_timeout_ms_min: SESSION_MS_MIN,

@@ -51,7 +51,7 @@ impl Change {
 }
 
 impl World {
-    /// Returns whether the plan changes the membership.
+    /// Returns whether this run includes membership changes.
     pub(super) const fn is_dynamic(&self) -> bool {
         self.plan.change_ms_max.is_some()
     }

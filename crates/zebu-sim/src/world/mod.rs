@@ -120,7 +120,7 @@ impl Server {
 /// The last election notification from one server to another, and whether the two servers are connected.
 type ElectionLink = (Option<Rc<[u8]>>, bool);
 
-/// Identifies one particular process of a server.
+/// Identifies one process of a server, as distinct from its processes before or after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Side {
     server: usize,

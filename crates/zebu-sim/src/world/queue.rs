@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// Number of milliseconds that have a lane: one for each bit of [`Queue::occupied`].
+/// Number of lanes (FIFO queues that each hold one millisecond's events): one for each bit of [`Queue::occupied`].
 const LANES: u64 = u64::BITS as u64;
 
-/// An event's time, serial number and slot, from the most to the least significant bits. One integer is compared without
-/// branches, which is faster than comparing a tuple.
+/// An event's time, serial number and storage index (slot), packed into one integer from the most to the least
+/// significant bits. Comparing integers needs no branches, so it is faster than comparing tuples.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
@@ -40,7 +40,7 @@ pub(super) struct Queue<E> {
     lanes: [VecDeque<Key>; u64::BITS as usize],
     /// Bit `n` is set if lane `n` is not empty.
     occupied: u64,
-    /// The latest time of any event that was removed. No lane holds an earlier event.
+    /// The latest time of any event removed so far. No event in `lanes` is due before this time.
     earliest: u64,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<E>>,
@@ -99,7 +99,8 @@ impl<E> Queue<E> {
         Some((time, self.slots[slot].as_ref()?))
     }
 
-    /// Returns the smallest key, and its lane unless it is in the heap.
+    /// Returns the smallest key and the index of the FIFO queue in `lanes` that holds it. The index is `None` if the
+    /// key is in the heap.
     #[inline]
     fn first_key(&self) -> Option<(Key, Option<usize>)> {
         let start = (self.earliest % LANES) as u32;
@@ -136,7 +137,7 @@ mod tests {
                     assert_eq!(queue.pop(), first.map(|(time, serial)| (time, serial, serial)));
                     let Some((time, serial)) = first else { break };
                     now = now.max(time);
-                    // The event of a paused server is added again with its old serial number.
+                    // Add the event again with its old serial number, as the simulator does when a server is paused.
                     if random.once_in(5) {
                         let later = now + random.below(2 * LANES);
                         queue.insert(later, serial, serial);

@@ -380,7 +380,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection. The side given in `by` is not notified, but its peer is.
+    /// Breaks a connection. The `by` end is not notified, but the other end is.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

@@ -72,7 +72,8 @@ impl World {
             };
             if matches!(told, Told::Closed) {
                 line.is_open = false;
-                // The node is notified that the connection has closed, even though the server itself closed it.
+                // Notify the server's protocol code that the connection has closed, even though the server itself
+                // closed it.
                 self.at(ms + 1, Event::ClientSays(conn, ToServer::Gone));
             }
             if let Some(delay) = self.arrival(conn, 1, ms) {

@@ -15,7 +15,8 @@ pub(super) const SESSION_MS_MAX: i32 = 600_000;
 /// Number of transactions by which a leader may overshoot the zxid counter limit during a handover, when its own
 /// clients can still submit writes.
 const COUNTER_SLACK: u32 = 40;
-/// Maximum number of consecutive turns without a pause. A server that exceeds it is in a busy loop.
+/// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
+/// exceeds this limit is in a busy loop.
 const RESTLESS_TURNS_MAX: u32 = 50;
 
 /// Substrings of the messages that learners and leaders log when the other side violates the protocol. None of them may
@@ -55,8 +56,8 @@ impl World {
         }
     }
 
-    /// Passes an event to a server's member. The member does the resulting work either immediately or after a short
-    /// delay that lets it batch several events.
+    /// Passes an event to a server's protocol code. The resulting work is done either immediately or after a short
+    /// delay, which lets the server batch several events.
     pub(super) fn act(
         &mut self,
         side: Side,
@@ -177,7 +178,7 @@ impl World {
         }
     }
 
-    /// Carries out an action that a server took `ms` milliseconds after the start of its current call.
+    /// Carries out an action that a server took `ms` milliseconds into the current call to its protocol code.
     fn carry_out(&mut self, side: Side, ms: u64, step: Step) -> Outcome<()> {
         let index = side.server;
         self.trace(index, || format!("{:.200}", format!("{step:?}")));
@@ -388,8 +389,8 @@ impl World {
 
     // Requests.
 
-    /// Handles a request for a session. If the server is the leader and has decided to close the session, notifies the
-    /// checker, because the leader may refuse the session before proposing the close.
+    /// Called when a server receives a request for a session. If the server is the leader and has decided to close the
+    /// session, notifies the checker, because the leader may refuse the session before proposing the close.
     pub(super) fn note_end(&mut self, side: Side, session: SessionId) {
         let Some(process) = self.process_of(side) else { return };
         let node = process.member.node_mut();

@@ -15,8 +15,9 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// Set when the leader starts sending the learner its missing transactions. Holds the current call's sequence
-    /// number and a deadline. Until the deadline, later calls send no transactions to this learner.
+    /// Set when the leader starts sending the learner its missing transactions. Holds the sequence number of the
+    /// current call into the protocol code, and a deadline. Until the deadline, later calls send no transactions to
+    /// this learner.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,

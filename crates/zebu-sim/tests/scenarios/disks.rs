@@ -143,8 +143,8 @@ fn leader_on_a_nearly_full_disk_makes_way_for_a_server_with_room() {
     });
 }
 
-/// Each new leader's disk becomes nearly full for a while, so it hands over to another server. After a few rounds, a
-/// server has to hand over a second time.
+/// Each new leader's disk becomes nearly full for a while, so it hands leadership to another server. After a few
+/// rounds, some server has to give up leadership for the second time.
 #[test]
 fn leader_makes_way_again_if_its_disk_had_room_in_between() {
     with_seeds(|seed| {

@@ -166,7 +166,7 @@ fn a_java_server_never_keeps_what_it_logged_alone() {
                 while !ensemble.serves(2) {
                     ensemble.run_for(100)?;
                 }
-                // The last server has the highest id, so a server with the same history votes for it.
+                // Server 2 has the highest id, so a server with the same history votes for it.
                 let other = ensemble.leader()?;
                 ensemble.crash(other, false);
                 old = ensemble.leader_except(Some(other))?;
@@ -278,7 +278,8 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
             assert_eq!(ensemble.leader()?, leader);
             write(&mut ensemble, leader, 5)?;
             ensemble.run_for(100)?;
-            // At some point within these milliseconds, the newcomer has chosen the leader but not yet connected to it.
+            // For some value of `ms`, the wait ends after the newcomer has chosen the leader but before it has
+            // connected.
             ensemble.start(newcomer)?;
             ensemble.run_for(ms)?;
             ensemble.wipe(leader);
@@ -291,8 +292,9 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
-/// A wiped server has forgotten its promise to a candidate that saved a high epoch and then failed. If its promise
-/// counted, the next leader could begin a lower epoch, and would lose the following election to that candidate.
+/// A wiped server has forgotten that it accepted a high epoch from a candidate that then failed. If the wiped server
+/// counted toward the quorum for a new epoch, the next leader could begin a lower epoch, and would then lose the
+/// following election to that candidate.
 #[test]
 fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -342,8 +344,8 @@ fn until_elected(ensemble: &mut Ensemble, index: usize) -> Result<(), Violation>
     Ok(())
 }
 
-/// A wiped server has forgotten that it followed a later epoch. If it crashes while a leader is refilling it, it must
-/// not help an earlier leader revive the proposals that the later epoch abandoned.
+/// A wiped server has forgotten that it followed the leader of a later epoch. If it crashes while getting its data back
+/// from a leader, it must not help an earlier leader revive the proposals that were abandoned in the later epoch.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
     let scenario = |seed: u64, plan: Plan| {
@@ -362,7 +364,8 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.unblock();
             (0..3).try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);
-            // The old leader votes for the new one. With some seeds, it promises the epoch but never receives the history.
+            // The old leader votes for the new one. With some seeds, it accepts the new epoch but never receives the
+            // history.
             until_elected(&mut ensemble, new)?;
             ensemble.run_for(20 + seed % 10 * 5)?;
             ensemble.block(new, old);

@@ -120,8 +120,8 @@ fn a_change_that_a_minority_has() {
 }
 
 /// A leader has logged a membership change that no other server has. It then receives the next leader's tree, and
-/// crashes at each step of installing it. As long as the change is on its disk, the server must know the new
-/// configuration.
+/// crashes while installing it, at a different step in each run. As long as the change is on its disk, the server must
+/// know the new configuration.
 #[test]
 fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
     let scenario = |seed: u64, plan: Plan| {

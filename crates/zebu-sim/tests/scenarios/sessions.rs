@@ -70,7 +70,7 @@ fn a_client_comes_back_when_its_session_expires() {
 fn a_client_moves_with_requests_on_their_way() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        // Every other client restarts its xids on each connection.
+        // Half of the clients restart their xid numbering on each connection.
         let clients: Vec<usize> = (0..6).map(|_| ensemble.client(0, 4000)).collect();
         for client in &clients {
             ensemble.until_connected(*client)?;
@@ -152,8 +152,8 @@ fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
             let client = ensemble.client((leader + 1) % 3, 30_000);
             ensemble.until_connected(client)?;
             let session = ensemble.session(client);
-            // The leader reads all these requests in one turn, so one client's refusal goes out together with another
-            // client's reply.
+            // The leader reads all these requests in one batch, so it refuses one client and replies to the other at
+            // the same time.
             ensemble.pause(leader, 40);
             ensemble.ask(client, &[Op::Close]);
             ensemble.run_for(15)?;

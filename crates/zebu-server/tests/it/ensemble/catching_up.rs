@@ -133,12 +133,12 @@ fn members_count_elections_and_messages() {
     at_least_one(follower, &of_learner);
 }
 
-/// One member was overlooked when the others were wiped or restored from a backup. If it won an election, everything
-/// written since would be lost.
+/// One member kept its old data when the others were wiped or restored from a backup. If it won an election, everything
+/// written since then would be lost.
 #[test]
 fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
-    /// How long the test watches the leader. Without protection, the overlooked member would replace the leader within
-    /// this time.
+    /// How long the test watches the leader. If nothing prevented it, the member with the old data would replace the
+    /// leader within this time.
     const WATCHED: Duration = Duration::from_secs(2);
     let mut members = Members::start(3, |_| {});
     // Each election begins a new epoch.

@@ -43,8 +43,8 @@ fn master(members: &Members) -> usize {
     id.parse().unwrap()
 }
 
-/// Waits until the observer is connected to this member. The observer may not notice immediately that its previous
-/// master has stopped.
+/// Waits until the observer is connected to this member. The observer may not notice immediately that the server it was
+/// following has stopped.
 fn until_it_learns_from(members: &Members, number: usize) {
     until(&format!("the observer learns from {number}"), || {
         members.value(OBSERVER, "observer_master_id") == Some(number.to_string())
@@ -99,7 +99,8 @@ fn an_observer_learns_from_a_follower() {
     }
 }
 
-/// Many clients send requests at once, some to the observer and some to its master. Each must receive its own replies.
+/// Many clients send requests at once, some to the observer and some to the server it follows. Each client must receive
+/// its own replies.
 #[test]
 fn many_clients_receive_their_own_replies() {
     let members = start(|_| {});
@@ -169,7 +170,7 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
 #[test]
 fn an_observer_switches_to_another_follower_or_else_to_the_leader() {
     let mut members = start(|config| {
-        // How long the observer searches for a follower, in ticks.
+        // How long the observer tries to find a follower to connect to, in ticks.
         config.ensemble.connect_to_learner_master_limit_ticks = NonZeroU32::new(5);
     });
     let leader = members.leader();

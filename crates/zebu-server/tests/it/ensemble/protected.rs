@@ -40,7 +40,7 @@ fn pass_a_write(members: &Members, from: usize, to: usize, node: &str) {
 /// Returns whether a server refuses plain-text connections from other servers.
 fn refuses_plain_text(address: SocketAddr) -> bool {
     let mut socket = connect(address);
-    // Send the election or quorum port bytes that are neither TLS nor a normal first message.
+    // Send bytes that are neither TLS nor a valid first message for the election or quorum port.
     let _ = socket.write_all(&[0, 0, 0, 11, 0, 0, 0, 0]);
     matches!(socket.read(&mut [0]), Ok(0) | Err(_))
 }
@@ -114,7 +114,7 @@ impl Writer {
     }
 }
 
-/// Performs a rolling restart into each configuration in turn while a client is writing. All acknowledged writes must
+/// Applies each configuration in turn with a rolling restart, while a client is writing. All acknowledged writes must
 /// survive.
 fn change_under_writes(steps: Vec<Configure>) {
     let mut members = Members::start(3, |_| {});
@@ -159,7 +159,8 @@ fn ensemble_changes_to_tls_and_back_one_server_at_a_time_under_writes() {
 fn member_with_a_foreign_certificate_cannot_join_and_the_others_serve() {
     let [own, foreign] = [Authority::new(), Authority::new()];
     let mut stranger = foreign.issue("127.0.0.1");
-    // This server trusts the other members, so a refusal can only be due to its own certificate.
+    // This server trusts the other members' certificates, so a connection can fail only because they reject its
+    // certificate.
     stranger.trust_store = own.trusted();
     let mut members = Members::with_observers(3, 0, encrypt(&own.issue("127.0.0.1")));
     members.run(1);
@@ -256,8 +257,8 @@ fn ensemble_begins_to_authenticate_one_server_at_a_time_under_writes() {
     change_under_writes(steps.map(step).into());
 }
 
-/// Starts an ensemble that requires SASL between servers. The third member must fail to join when configured by
-/// `configure`, then succeed once configured correctly.
+/// Starts an ensemble that requires SASL between servers. The third member must fail to join with the settings from
+/// `configure`, and must succeed once it is configured correctly.
 fn refuse_to_join(configure: impl FnOnce(&Path) -> Configure) {
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::with_observers(3, 0, authenticate(jaas(dir.path(), "secret"), true, true));

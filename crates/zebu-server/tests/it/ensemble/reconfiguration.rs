@@ -321,7 +321,7 @@ fn invalid_changes_are_refused() {
     assert_eq!(reconfig(&mut client, Some("nonsense"), None).err, BAD_ARGUMENTS);
     let two_addresses = "server.4=127.0.0.1:1:2|127.0.0.1:3:4:observer;5";
     assert_eq!(reconfig(&mut client, Some(two_addresses), None).err, BAD_ARGUMENTS);
-    // The server must not keep waiting for the refused change; it must still handle other requests.
+    // The server must not keep waiting for the refused change to complete; it must still handle other requests.
     client.create("/a", b"", 0);
     assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
 }

@@ -131,8 +131,8 @@ fn late_requests_from_the_previous_server_of_a_session_are_refused() {
     }
 }
 
-/// Some clients restart their xids on each connection, so a request still in flight from an earlier connection can have
-/// the same xid as a new request.
+/// Some clients restart their xid numbering on each connection, so a request still in flight from an earlier connection
+/// can have the same xid as a new request.
 #[test]
 fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     const MOVES: usize = 200;
@@ -242,7 +242,8 @@ fn requests_after_a_refused_write_of_a_moved_session_are_not_answered() {
     }
 }
 
-/// Creates nodes until the connection is closed. Returns the last node, whose creation was not acknowledged.
+/// Creates nodes until the connection is closed. Returns the path of the last node requested, whose creation was not
+/// acknowledged.
 fn write_until_the_end(mut client: Client, name: &str, answered: &AtomicUsize) -> String {
     let mut number = 0;
     loop {
@@ -261,7 +262,7 @@ fn a_stopping_leader_reports_committed_writes_to_its_followers() {
     check_last_reports(|_| {});
 }
 
-/// With TLS, the node thread leaves sending the last commits to another thread.
+/// With TLS, the last commits are sent by another thread rather than by the node thread.
 #[test]
 fn a_stopping_leader_reports_committed_writes_to_its_followers_by_tls() {
     check_last_reports(encrypt(&Authority::new().issue("127.0.0.1")));

@@ -123,7 +123,7 @@ fn the_number_of_transactions_in_memory_is_configurable() {
 
 #[test]
 fn the_timeout_of_silent_connections_to_the_election_port_is_configurable() {
-    // Without the setting under test, the limit would be `syncLimit`, and the test would time out.
+    // Without `initial_message_timeout_ms`, the server would wait for `syncLimit`, and the test would time out.
     let members = Members::start(3, |config| {
         config.ensemble.connections.initial_message_timeout_ms = NonZeroU32::new(20);
         config.ensemble.sync_limit_ticks = NonZeroU32::new(100_000);
