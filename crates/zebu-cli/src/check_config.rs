@@ -38,7 +38,7 @@ pub(crate) struct CheckConfig {
     report: ReportOptions,
 }
 
-/// Result of the check, and exit code of the command.
+/// Result of the check. Each variant's value is the command's exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 enum Outcome {
@@ -73,7 +73,7 @@ impl CheckConfig {
     }
 }
 
-/// An explained configuration, including its errors and any warnings about the files it refers to.
+/// The result of checking a configuration: its explanation, its errors, and any warnings about the files it refers to.
 struct Checked {
     explanation: Explanation,
     /// Why the server would refuse the configuration.
@@ -207,7 +207,7 @@ fn effect(setting: &ExplainedSetting) -> Vec<String> {
     if setting.state != SettingState::InForce {
         return std::iter::once(setting.state.name().to_owned()).chain(notes).collect();
     }
-    // Show the effective value only if it differs from the value in the file, or has a unit.
+    // Show the effective value only if it has a unit or differs from the value in the file.
     let in_force = setting.in_force.as_ref();
     let value = in_force.filter(|value| !setting.unit.is_empty() || setting.value.as_ref() != Some(value));
     let value = value.map(|value| format!("{value} {}", setting.unit).trim_end().to_owned());

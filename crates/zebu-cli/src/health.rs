@@ -57,7 +57,7 @@ enum Question {
 }
 
 impl Question {
-    /// Returns the admin server path for this probe, and the word that the page starts with on success.
+    /// Returns this probe's URL path on the admin server, and the word that the response body starts with on success.
     const fn page(self) -> (&'static str, &'static str) {
         match self {
             Self::Ready => ("/readyz", "ready"),
@@ -142,7 +142,8 @@ impl Health {
         Err(Failure::of_server(reason))
     }
 
-    /// Queries one port. The outer result is an error if the response does not show whether the server is healthy.
+    /// Queries one port. The inner result says whether the server is healthy. The outer result is an error if there is
+    /// no response, or the response is inconclusive.
     fn ask(&self, ask: &Ask, server: &Server) -> Result<Result<String, String>, String> {
         let (path, _) = self.question.page();
         let send = |request: &str| {

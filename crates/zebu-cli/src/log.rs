@@ -25,8 +25,8 @@ const BUFFERED_BYTES_MAX: usize = 1 << 20;
 /// Maximum time to wait for the last lines to be written before the process exits.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Filter directives for output that an operator explicitly asked for, which is logged at any level: the `kill -3`
-/// report and the audit log.
+/// Filter directives for output that an operator explicitly asked for: the `kill -3` report and the audit log. This
+/// output is logged regardless of the log level.
 const ALWAYS: [&str; 2] = ["zebu_server::report=info", "zebu_server::audit=info"];
 
 /// A handle to the process's log.
@@ -140,8 +140,8 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many later lines were
-    /// dropped. Calling this also signals that the previous batch has been written.
+    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many lines were dropped
+    /// after these because the buffer was full. Calling this also signals that the previous batch has been written.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut state = self.state.lock();
         state.is_writing = false;

@@ -1,9 +1,9 @@
 //! `zebu purge`: deletes old snapshots and logs. `zkCleanup.sh` calls this command.
 //!
-//! A server may be using the directories while this command runs. `zebu_store::Store::purge` follows the same rule, but
-//! runs inside the server, which holds the directory locks. This command takes no lock, so it is more cautious: it
+//! A server may be using the directories while this command runs. `zebu_store::Store::purge` also deletes old files,
+//! but runs inside the server, which holds the directory locks. This command takes no lock, so it is more cautious: it
 //! keeps every file written after the oldest retained snapshot. For example, a server may have just received a tree
-//! from a new leader, and that tree's snapshot can have a lower number than the older snapshots the server is about to
+//! from a new leader, and that tree's snapshot can have a lower zxid than the older snapshots the server is about to
 //! remove.
 //!
 //! Source: `org.apache.zookeeper.server.PurgeTxnLog`.
@@ -119,7 +119,7 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
 /// The files to keep and to delete.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Plan {
-    /// The snapshots to keep, newest first. There may be log files that must stay as well.
+    /// The snapshots to keep, newest first. Log files that are kept are not listed here.
     kept: Vec<PathBuf>,
     /// The files to delete: snapshots first, then log files, each oldest first. This order leaves no gaps if the
     /// command is interrupted.
@@ -297,7 +297,8 @@ mod tests {
         assert_eq!(directory.purged(3).len(), 6);
     }
 
-    /// A server removes its other snapshots only after it has received a new leader's tree.
+    /// A server that has just received a new leader's tree may not have removed its older snapshots yet, and those can
+    /// have higher numbers.
     #[test]
     fn recently_written_snapshot_is_kept_whatever_its_number() {
         let directory = Directory::new(&[1, 3, 5, 7, 9], &[]);

@@ -246,7 +246,7 @@ fn is_on_terminal() -> bool {
 fn report(server: Option<&Server>) {
     match server {
         Some(server) => server.log_report(),
-        // While the server is starting, the report contains only the list of threads.
+        // While the server is still starting, the SIGQUIT report contains only the list of threads.
         None => zebu_server::log_threads(),
     }
 }

@@ -7,8 +7,9 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-/// Minimum average upload rate for a request body, in bytes per second. A client gets the time this rate implies, plus
-/// the timeout for one chunk. Without a minimum, a client trickling single bytes could hold its connection forever.
+/// Minimum average upload rate for a request body, in bytes per second. In total, the server waits as long as the bytes
+/// received so far would take at this rate, plus the timeout for one chunk. Without a minimum, a client trickling
+/// single bytes could hold its connection forever.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// A request body. The server reads only as much of it as the service asks for.

@@ -78,7 +78,8 @@ impl Client {
             }
             Ok(Err((error, socket))) => {
                 self.port.service.refused(self.peer, &error.to_string());
-                // Close the connection properly, so that the client can read the reason from the TLS alert.
+                // Shut the connection down gracefully, so that the client receives the TLS alert that says why the
+                // handshake failed.
                 let _ = Paced::new(socket, portion_time).shutdown().await;
             }
             Err(_late) => self
@@ -146,7 +147,8 @@ impl Client {
     }
 }
 
-/// Returns the response sent when a client half-closed the connection and the answer took too long.
+/// Returns the error response for a client that half-closed its connection, sent when the service takes too long to
+/// answer.
 fn too_late() -> Response {
     Response::text(
         StatusCode::SERVICE_UNAVAILABLE,

@@ -18,8 +18,8 @@ pub(crate) struct Paced<S> {
     stream: S,
     /// How long a write may stay blocked.
     stall_time: Duration,
-    /// Timeout for a blocked write. Once the server has closed its side of the connection, this becomes the timeout for
-    /// the client to close its side.
+    /// Timer for a blocked write. Once the server has closed its side of the connection, the same timer limits how long
+    /// the client may take to close its side.
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the server has closed its side.
     is_shut: bool,

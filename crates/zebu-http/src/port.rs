@@ -21,7 +21,8 @@ use crate::{Service, connection};
 
 /// Time limit for sending [`BUSY`] to a client.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of clients being sent [`BUSY`] at any one time. Further connections are closed without a response.
+/// Maximum number of [`BUSY`] responses in progress at the same time. Beyond this, excess connections are closed
+/// without a response.
 const REFUSALS_MAX: usize = 256;
 /// Response sent to a client that connects while all of the port's connections are in use.
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain\r\ncontent-length: 40\r\nretry-after: 1\r\nconnection: close\r\n\r\nToo many connections; please try again.\n";
@@ -104,7 +105,7 @@ impl Waiting {
     }
 }
 
-/// Marks a connection as busy until the response has been sent.
+/// A guard that marks a connection as busy. It is held until the response has been sent.
 pub(crate) struct Answering(Arc<Waiting>);
 
 impl Answering {

@@ -233,7 +233,7 @@ fn without_descriptors_only_an_idle_connection_makes_way() {
     assert_eq!(server.exchange(""), "");
     set_short(false);
     let mut idle = server.send("");
-    // Once another client has received its answer, the server must also have accepted the silent client's connection.
+    // Complete a request on a second connection, to make sure that the server has accepted the idle one.
     server.exchange(last_request("GET /"));
     set_short(true);
     assert!(server.exchange(last_request("GET /a")).ends_with("GET /a nobody"));
@@ -279,8 +279,8 @@ fn client_that_has_closed_its_sending_side_gets_its_answers() {
     let mut client = server.send(first + &last_request("GET /x"));
     client.shutdown(Shutdown::Write).unwrap();
     server.waiting.recv().unwrap();
-    // Once another client has received its answer, the server must also have noticed that the first client has closed
-    // its sending side.
+    // Complete a request on a second connection, to make sure that the server has noticed the first client's
+    // half-close.
     server.exchange(last_request("GET /"));
     server.example.gate.add_permits(1);
     let answers = rest(&mut client);

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use zebu_proto::SessionId;
 use zebu_zab::LearnerId;
 
-/// The client that is waiting for an answer from the leader.
+/// Where the client that is waiting for the leader's answer is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AskedBy {
     /// A client of this server.
@@ -59,8 +59,8 @@ impl Asked {
         by
     }
 
-    /// Returns whether a local client is still waiting for an answer about this session. If that is true right after an
-    /// answer arrived, the client has reconnected and asked again.
+    /// Returns whether a local client is still waiting for the leader to confirm this session. If it is still waiting
+    /// right after an answer has arrived, it has reconnected and caused a second REVALIDATE request.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

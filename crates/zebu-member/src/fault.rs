@@ -20,18 +20,20 @@ pub enum Fault {
     IgnoresTransfers,
     /// A follower forwards a late write from an observer, although the client has already moved to another server.
     PassesOnLateWrites,
-    /// An observer without a log becomes a voter, and continues its log after a gap.
+    /// An observer that has not been logging becomes a voter and resumes logging, which leaves a gap in its log.
     LogsAfterGap,
     /// A learner acknowledges the leader's history before the history is durable.
     AcknowledgesEarly,
     /// A server reloads its history from disk whenever a role ends. This should be harmless, provided the reload yields
     /// the correct history.
     ReadsAgain,
-    /// After being paused, a server wrongly assumes that its clients and the other servers were silent in the meantime.
+    /// After its own process was paused, a server wrongly concludes that its clients and the other servers were silent
+    /// during the pause.
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// A server that discards an unlogged configuration fails to revert to the newest one in its history.
+    /// A server discards a proposed configuration that is not in its log, but fails to revert to the newest
+    /// configuration in its history.
     ForgetsLoggedConfig,
     /// A follower always asks to be woken again immediately, even if no work is due.
     WakesForNothing,

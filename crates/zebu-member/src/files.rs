@@ -20,8 +20,8 @@ impl<O: Outside> Member<O> {
         self.has_complete_log() && self.peer.is_trusted()
     }
 
-    /// Reloads the history from disk and continues from there. If `truncate_after` is given, first removes all later
-    /// transactions from the log. Returns the end of the history.
+    /// Reloads the history from disk and resumes logging where it ends. If `truncate_after` is given, first removes all
+    /// later transactions from the log. Returns the most recent part of the history.
     pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
         out.release_files();
         if let Some(last) = truncate_after {
@@ -43,8 +43,8 @@ impl<O: Outside> Member<O> {
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
-            // Once the tree is installed, the data directory no longer shows that its data was lost, so record that
-            // first.
+            // This server may have lost data. Record that on disk first, because the data directory will look complete
+            // once the tree is installed.
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();

@@ -19,7 +19,7 @@ pub(crate) struct Leading {
     /// Syncs that are waiting for the quorum to confirm that this server is still the leader, oldest first.
     syncs: VecDeque<(SyncId, SyncFor)>,
     next_sync: u64,
-    /// Value of `membership_number` when the membership was last passed to the node.
+    /// Value of `Leader::membership_number` when the membership was last passed to the `Node`. Used to detect changes.
     pub(crate) known_membership: Option<u64>,
 }
 
@@ -42,7 +42,8 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// The pending answer to a learner that asked whether a reconnecting client's session exists.
+    /// A learner's REVALIDATE request, which asks whether a reconnecting client's session exists. The answer is held
+    /// back until the sync completes.
     Revalidation {
         learner: LearnerId,
         session: SessionId,
@@ -67,7 +68,7 @@ impl<O: Outside> Member<O> {
             })
             .collect();
         // Start all waiting syncs first, because a client's sync must take effect before its later requests. The syncs
-        // need not wait for the transactions proposed below, as no client has seen those acknowledged.
+        // need not wait for the transactions proposed below, because no client has received a reply for those yet.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }
@@ -210,7 +211,8 @@ impl<O: Outside> Member<O> {
             }
             // A learner must not serve clients before it has received the history.
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_leading => {
-                // If this epoch's configuration names a different leader, the learner is not at fault.
+                // This server may have stopped leading because a reconfiguration named a different leader. In that case
+                // the learner is not at fault, so log a different reason.
                 let is_retired = has_history && self.peer.as_leader().is_some_and(Leader::is_retired);
                 let why = if is_retired {
                     RETIRED
@@ -227,8 +229,9 @@ impl<O: Outside> Member<O> {
                     .host()
                     .read(|_, outputs| node.learner_revalidates(key, session, timeout_ms, now, outputs));
                 let has_in_flight = valid && node.look_up_in_flight(session).is_some();
-                // A Java follower that serves observers matches each answer against its oldest request only, so it
-                // waits forever if answers arrive out of order. Source: `ObserverMaster.revalidateLearnerSession`.
+                // Answer each learner's REVALIDATE requests in order. A Java follower that serves observers matches
+                // each answer only against its oldest request, so it waits forever if answers arrive out of order.
+                // Source: `ObserverMaster.revalidateLearnerSession`.
                 let is_behind = matches!(&self.duty, Duty::Leading(leading) if leading.is_revalidating(id));
                 if (has_in_flight || is_behind) && !self.has(Fault::RevalidatesEarly) {
                     self.propose(out)?;
@@ -274,7 +277,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    // Effects requested by the peer while this server is the leader.
+    // Carries out an effect that the `Peer` requested while this server is the leader.
 
     pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {

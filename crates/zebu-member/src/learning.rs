@@ -16,7 +16,7 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// Learner state. `R` is the data that accompanies a tree received from the leader.
+/// Learner state. `R` is what the host program needs in order to save a tree received from the leader to disk.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
@@ -26,7 +26,7 @@ pub(crate) struct Learning<R> {
     /// Sessions that were active on this follower's observers since the last report to the leader, with their timeouts
     /// in milliseconds.
     pub(crate) heard_by_observers: BTreeMap<SessionId, i32>,
-    /// Data that accompanies a tree received from the leader. Kept until the tree has been saved to disk.
+    /// What the host program needs in order to save a tree received from the leader. Kept until the tree is on disk.
     received: Option<R>,
 }
 
@@ -202,7 +202,7 @@ impl<O: Outside> Member<O> {
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
     }
 
-    // Effects requested by the peer while this server is a learner.
+    // Carries out an effect that the `Peer` requested while this server is a learner.
 
     pub(crate) fn learn(&mut self, out: &mut O, effect: LearnerEffect) -> Result<(), Stopped> {
         match effect {
@@ -212,16 +212,17 @@ impl<O: Outside> Member<O> {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
-            // The next message acknowledges the leader's history. If a pending reconfiguration makes this observer a
-            // voter, the acknowledgement counts towards the quorum, so the log must be complete.
+            // This server is about to acknowledge the leader's history. If a pending reconfiguration makes this
+            // observer a voter, the acknowledgement counts towards the quorum. Step down instead, because part of the
+            // history is missing from the log.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it is to vote, and its disk lacks a part of the history", effects);
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
-                // The history on disk is incomplete. If this epoch were saved, a restarted server would claim to have
-                // the epoch's whole history.
+                // Do not save the epoch if the history on disk is incomplete. After a restart, the server would wrongly
+                // claim to have the epoch's whole history.
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
@@ -240,7 +241,7 @@ impl<O: Outside> Member<O> {
                 }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The connection receives the new tree and reports when it is complete. Drop the old tree now to save
+            // The host program receives the new tree and reports when it is complete. Drop the old tree now to save
             // memory; it is reloaded from disk if the connection breaks.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
@@ -364,7 +365,8 @@ impl<O: Outside> Member<O> {
             Some(AskedBy::Here) => {
                 self.node.synced();
             }
-            // All transactions that were committed earlier have already been sent to the observer.
+            // The observer can be answered now, because it has already been sent all transactions committed before the
+            // sync.
             Some(AskedBy::Observer(id)) => out.send_to_learner(id, &LeaderMessage::Sync),
             None => out.note(Event::UnexpectedAnswer),
         }

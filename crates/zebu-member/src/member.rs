@@ -24,8 +24,8 @@ use crate::settling::{Looking, Settling};
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
 /// Minimum time between leadership handovers while the disk stays nearly full, in milliseconds. If the same server is
-/// re-elected, handing over again would not help: either the others lack a quorum without it, or their disks are full
-/// too.
+/// re-elected, handing over again would not help: either the other servers cannot form a quorum without it, or their
+/// disks are full too.
 const MAKE_WAY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
@@ -67,7 +67,7 @@ pub struct Member<O: Outside> {
     /// Time of the next check for expired sessions.
     next_tick: Millis,
     pub(crate) peer: Peer,
-    /// The current duty and its state.
+    /// The member's current activity (between roles, electing, leading or learning) and the state that goes with it.
     pub(crate) duty: Duty<O>,
     /// Effects requested by the peer that have not been carried out yet.
     effects: VecDeque<Effect>,
@@ -89,7 +89,7 @@ pub struct Member<O: Outside> {
     pub(crate) connections: u64,
     /// Set while the server is shutting down, during which it takes no part in elections.
     pub(crate) ending: Option<Ending>,
-    /// Whether clients have connected, disconnected or sent requests since the last turn.
+    /// Whether clients have connected, disconnected or sent requests since the last call to `turn`.
     hears_clients: bool,
     /// Time at which this server last handed over its leadership because its disk was nearly full.
     pub(crate) made_way_at: Option<Millis>,
@@ -107,7 +107,7 @@ pub(crate) struct Ending {
     pub(crate) has_left: bool,
 }
 
-/// A member's current duty and the state that goes with it.
+/// What a member is currently doing, with the state for that activity.
 pub(crate) enum Duty<O: Outside> {
     /// The previous role has ended. The member finishes writing its log before looking for a leader.
     Settling(Settling),
@@ -241,7 +241,7 @@ impl<O: Outside> Member<O> {
             Duty::Looking(looking) => looking.read_only_at,
             Duty::Leading(_) | Duty::Learning(_) => None,
         };
-        // Keep this function simple, because it runs several times in each turn.
+        // Keep this function cheap, because it runs several times for each call to `turn`.
         let first = |one: Option<Millis>, other: Option<Millis>| match (one, other) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
@@ -311,8 +311,8 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
     }
 
-    /// Handles a part of the log that was read for a learner. `part` is `None` if the log does not contain the
-    /// requested transactions.
+    /// Handles the result of a background log read for a learner. `part` holds the transactions that were read, or is
+    /// `None` if the log does not contain the requested ones.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -367,7 +367,8 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles the oracle's answer in a two-server ensemble. See [`Peer::oracle_said`].
+    /// Handles the decision of the oracle (`oraclePath`), the tie-breaker that lets one server of a two-server ensemble
+    /// lead alone. See [`Peer::oracle_said`].
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -633,10 +634,12 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// During shutdown, makes a learner stop listening to its leader once its own clients have all their answers.
-    /// Otherwise, writes from other servers' clients could keep it from ever finishing its log.
+    /// During shutdown, makes a learner stop listening to its leader once all requests from its own clients have been
+    /// answered. Otherwise, a steady stream of writes from other servers' clients could keep the learner from ever
+    /// finishing its log.
     fn leave_leader(&mut self, now: Millis) {
-        // The driver delivers client events in batches. If any arrived since the last turn, more may follow.
+        // The host program delivers client events in batches. If any arrived since the last call to `turn`, more may
+        // follow.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;

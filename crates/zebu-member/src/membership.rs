@@ -1,4 +1,4 @@
-//! Handles changes to the ensemble configuration: saves them to disk and informs the node.
+//! Handles changes to the ensemble configuration: saves them to disk and passes them on to the `Node`.
 
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
@@ -14,8 +14,8 @@ use crate::member::{Duty, Member};
 use crate::outside::{Event, Outside};
 
 impl<O: Outside> Member<O> {
-    /// Saves the last proposed configuration, or deletes the saved one if `config` is already committed. Must run
-    /// before any later transaction is logged.
+    /// Saves `config` as the last proposed configuration. If `config` is already committed, deletes the saved proposal
+    /// instead. Must run before any later transaction is logged.
     pub(crate) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
@@ -27,8 +27,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// If the last proposed configuration is missing from the history, returns the newest one that the history does
-    /// contain. `last` is the end of the history. See [`zebu_zab::Peer::config_logged`].
+    /// If the last proposed configuration is missing from the history, returns the newest configuration that the
+    /// history does contain. `last` is the last transaction in the history. See [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
@@ -98,7 +98,7 @@ impl<O: Outside> Member<O> {
         Ok(config)
     }
 
-    /// Passes the membership to the node if it has changed. The node needs it to check reconfiguration requests.
+    /// Passes the membership to the `Node` if it has changed. The `Node` needs it to validate reconfiguration requests.
     pub(crate) fn inform_node(&mut self) {
         let (Duty::Leading(leading), Some(leader)) = (&mut self.duty, self.peer.as_leader()) else {
             return;
@@ -110,7 +110,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns the membership in the form that the leader's node needs.
+    /// Returns the membership in the form that a leader's `Node` uses to validate reconfiguration requests.
     pub(crate) fn membership(&self) -> Membership {
         let leader = self.peer.as_leader();
         let members = leader.map_or_else(|| self.peer.members(), Leader::members);

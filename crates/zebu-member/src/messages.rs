@@ -67,8 +67,8 @@ mod tests {
     fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // An acknowledgement covers neither the leader's initial history (counter 0), nor a transaction more than one
-        // position earlier, nor a second acknowledgement of the same transaction.
+        // An acknowledgement covers only the transaction directly before it. It does not cover the leader's initial
+        // history (counter 0), an older transaction, or a duplicate of itself.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

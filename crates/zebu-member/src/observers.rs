@@ -76,9 +76,10 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Java observers also forward requests that clients are not allowed to send. Replace those, and any
-                // late requests, with an undecodable multi. Every leader rejects it with an error transaction, which
-                // gives the observer the answer it is waiting for.
+                // Java observers also forward requests that clients are not allowed to send. Replace those with an
+                // undecodable multi, and do the same for late requests, whose session has moved to another server.
+                // Every leader rejects such a multi with an error transaction, which gives the observer the answer it
+                // is waiting for.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

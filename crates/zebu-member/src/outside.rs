@@ -19,7 +19,8 @@ use crate::routes::Route;
 pub trait Outside {
     /// The host, which provides the clients, the applied state and the log.
     type Host: Host;
-    /// Data that accompanies a tree received from the leader. Kept until the tree has replaced the files on disk.
+    /// What the host program needs in order to save a tree received from the leader. Kept until the tree has replaced
+    /// the files on disk.
     type ReceivedTree;
 
     /// Returns the host, which provides the clients, the applied state and the log.
@@ -63,20 +64,21 @@ pub trait Outside {
     fn resume_files(&mut self, last: Zxid);
 
     /// Removes all transactions after `last` from the log, if possible. The member then reloads the history to find out
-    /// what remains. Called only while the files are released.
+    /// what remains. Called only between `release_files` and `resume_files`.
     ///
     /// # Errors
     /// If the disk fails.
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped>;
 
-    /// Reloads the tree and history from disk, replacing the applied tree. Returns the end of the history. Called only
-    /// while the files are released and no client is being served.
+    /// Reloads the tree and history from disk, replacing the applied tree. Returns the most recent part of the history.
+    /// Called only between `release_files` and `resume_files`, while no client is being served.
     ///
     /// # Errors
     /// If the disk fails, or its files are invalid.
     fn reload(&mut self) -> Result<RecentHistory, Stopped>;
 
-    /// Replaces all data on disk with a tree that the leader has sent. Called only while the files are released.
+    /// Replaces all data on disk with a tree that the leader has sent. Called only between `release_files` and
+    /// `resume_files`.
     ///
     /// # Errors
     /// If the disk fails.
@@ -85,8 +87,8 @@ pub trait Outside {
     /// Replaces the applied tree. Called only while no client is being served.
     fn replace_tree(&mut self, tree: Tree);
 
-    /// Starts a background read of part of the log for a learner. The host program reports the result by calling
-    /// `log_read`.
+    /// Starts reading transactions from the log in the background, to send them to a learner. The host program reports
+    /// the result by calling `Member::log_read`.
     fn read_log(&mut self, read: LogRead);
 
     /// Saves the last proposed ensemble configuration, or removes it if `config` is `None`. The change must reach the
@@ -151,7 +153,7 @@ pub trait Outside {
     /// Closes the learner port and all connections to the leader and to learners.
     fn end_links(&mut self);
 
-    /// Reports an event for logs, statistics or checkers. The implementation may ignore it.
+    /// Reports an event for logging, statistics or the simulator's checks. The implementation may ignore it.
     fn note(&mut self, event: Event<'_>);
 }
 
@@ -179,7 +181,7 @@ pub enum MemberRole {
     Observer,
 }
 
-/// An event for logs, statistics or checkers.
+/// An event for logging, statistics or the simulator's checks.
 #[derive(Debug)]
 pub enum Event<'a> {
     /// The server has started looking for a leader.

@@ -12,8 +12,8 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time between leadership handovers caused by a nearly full disk, when another server has been leader in
-/// between.
+/// Minimum time between two leadership handovers caused by a nearly full disk, in milliseconds. Applies only if another
+/// server has been leader in between.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
 /// State between the end of a role and the next election.
@@ -136,7 +136,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Starts serving clients in an established epoch.
+    /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
         if role == MemberRole::Leader {
             let membership = self.membership();

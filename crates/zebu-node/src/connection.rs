@@ -61,7 +61,7 @@ pub trait Outputs<C> {
     fn send(&mut self, conn: &C, encode: impl FnOnce(&mut Rope));
 
     /// Reports that a request passed to [`Node::requests`](crate::Node::requests) is complete. Its reply, if there is
-    /// one, has already been appended.
+    /// one, has already been appended to the connection's output.
     fn answered(&mut self, conn: &C, answered: Answered);
 
     /// Like [`Outputs::answered`], but for a write that produced the transaction `txn`.
@@ -75,8 +75,8 @@ pub trait Outputs<C> {
     fn abandoned(&mut self, bytes: usize);
 
     /// Reports that a connection's session still has writes in flight from earlier connections. Until
-    /// [`Outputs::caught_up`] is called, the driver must route all requests on the connection through the node, so that
-    /// reads wait for those writes. Called right before [`Outputs::established`].
+    /// [`Outputs::caught_up`] is called, the host program must route all of the connection's requests through the
+    /// `Node`, so that reads wait for those writes. Called right before [`Outputs::established`].
     fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -30,14 +30,14 @@ impl Default for ContainerConfig {
     }
 }
 
-/// Number of tree slots examined per call to [`Sweep::search`]. A call takes one or two milliseconds if every slot
-/// holds a container.
+/// Number of slots in the tree's node storage that one call to [`Sweep::search`] examines. A call takes one or two
+/// milliseconds if every slot holds a container.
 const SLOTS_PER_LOOK: u32 = 16_384;
 
 /// Periodically searches the tree for containers and TTL nodes to remove, and returns them one by one.
 pub(crate) struct Sweep {
     config: ContainerConfig,
-    /// The next tree slot to examine; `None` between searches.
+    /// Index of the next slot to examine in the tree's node storage; `None` if no search is in progress.
     next_slot: Option<u32>,
     next_check: Millis,
     next_removal: Millis,
@@ -67,7 +67,7 @@ impl Sweep {
         }
     }
 
-    /// Examines the next part of the tree, if a search is due or in progress.
+    /// Searches the next range of nodes for containers and TTL nodes to remove, if a search is due or in progress.
     pub(crate) fn search(&mut self, tree: &Tree, now: Millis, wall: WallMillis) {
         if now >= self.next_check {
             self.next_check = now.plus(self.config.check_interval_ms);

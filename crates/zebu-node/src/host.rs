@@ -12,7 +12,7 @@ use crate::session::Expired;
 use crate::watch::WatchTable;
 
 /// The server must stop because of a fatal error, such as a disk failure. The host program has already recorded the
-/// reason. The driver stops, and requests in flight are never acknowledged.
+/// reason. It stops driving the `Node`, and requests in flight are never acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
@@ -42,7 +42,7 @@ pub trait Host {
     /// this call.
     fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<Self::Conn>, &mut Self::Outputs) -> R) -> R;
 
-    /// Starts making a batch durable. The driver passes one batch at a time.
+    /// Starts writing a batch of transactions durably to the log. Only one batch is in progress at a time.
     ///
     /// Returns the batch if it is already durable. Otherwise the host calls `logged` once the batch is durable.
     ///
@@ -81,7 +81,7 @@ pub trait Host {
 /// Progress reported to the host after transactions have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The last applied transaction before the ones covered by this report.
+    /// The last transaction that had already been applied before this report's transactions.
     pub before: Zxid,
     /// The most recently applied transaction.
     pub applied: Zxid,

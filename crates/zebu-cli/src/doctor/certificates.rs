@@ -16,14 +16,14 @@ const DAY: u64 = 24 * 3600;
 /// What a key store and trust store are used for.
 #[derive(Clone, Copy)]
 struct Purpose {
-    /// The peers or port that the key store and trust store are used for.
+    /// Names the connections that the key store and trust store protect, for use in messages.
     name: &'static str,
     /// Consequence of a missing or invalid store.
     without: &'static str,
 }
 
 impl Purpose {
-    /// Creates a purpose whose stores are mandatory: the server will not start without them.
+    /// Creates a `Purpose` for mandatory stores, without which the server will not start.
     const fn needed(name: &'static str) -> Self {
         let without = "the server does not start without this file";
         Self { name, without }

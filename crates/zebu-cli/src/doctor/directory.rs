@@ -140,7 +140,8 @@ fn permissions(directory: &Path, metadata: &Metadata, findings: &mut Findings) {
     }
 }
 
-/// Reports logs and snapshots next to `version-2`, where a backup is sometimes restored by mistake.
+/// Reports logs and snapshots that are beside `version-2` instead of inside it. Backups are sometimes restored there by
+/// mistake.
 fn outside(directory: &Path, findings: &mut Findings) {
     let Ok(contents) = list(directory) else { return };
     let files = [contents.logs, contents.snapshots].concat();

@@ -28,7 +28,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Warning threshold for the median flush time. Above it, a single client gets fewer than 100 writes per second.
 const SLOW: Duration = Duration::from_millis(10);
-/// A single flush that takes this long delays all clients noticeably, and other servers may suspect a failure.
+/// Warning threshold for a single flush. A flush this slow delays all clients noticeably, and other servers may suspect
+/// a failure.
 const VERY_SLOW: Duration = Duration::from_secs(1);
 
 /// In-memory file systems (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost on reboot.
@@ -63,8 +64,8 @@ fn room(directory: &Path, config: &Config, findings: &mut Findings) {
     let whole = disk.f_blocks.saturating_mul(disk.f_frsize);
     let fact = format!("{} of {} are free for {name}", size(free), size(whole));
     let reserve = zebu_server::disk_reserve_bytes(config, whole);
-    // Space needed for the next snapshot and the next preallocated part of the log. The next snapshot will be about as
-    // large as the newest one.
+    // Space needed for the next snapshot and the next log preallocation. The next snapshot will be about as large as
+    // the newest one.
     let next = newest_snapshot(directory) + config.storage.pre_alloc_bytes.map_or(0, std::num::NonZeroU64::get);
     let make_room = "delete other files, or turn on autopurge.purgeInterval";
     if free < reserve.max(1) {

@@ -47,7 +47,8 @@ pub(super) struct Members<'a> {
 impl Members<'_> {
     pub(super) fn examine(&self, ask: &Ask, findings: &mut Findings) {
         if self.servers.is_empty() {
-            // Skip the note if the configuration file is invalid, because that was already reported.
+            // Do not report the lack of servers if the configuration file is invalid, because that error was already
+            // reported.
             if self.config.is_some() {
                 let advice =
                     "name the client addresses of running servers; a port that accepts only TLS needs --trust-store";
@@ -269,8 +270,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
         let bytes = ask.send(&one.server, "dump").map_err(|error| error.to_string())?;
         orphans(&String::from_utf8_lossy(&bytes)).ok_or_else(|| "it does not answer the word dump".to_owned())
     };
-    // The first response may miss a session created while the server was writing it. Report a node only if its session
-    // is missing from the second response too.
+    // The first `dump` response may miss a session that was created while the server was writing the response. Report a
+    // node only if its session is also missing from a second response.
     let confirmed = dump().and_then(|first| match first.is_empty() {
         true => Ok(first),
         false => dump().map(|second| first.intersection(&second).cloned().collect()),

@@ -163,7 +163,7 @@ fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), Strin
     Ok((file, servers))
 }
 
-/// Returns the client addresses of this server and of the other servers in the server list.
+/// Returns the client addresses of the server that `config` describes and of the other servers in its server list.
 fn listed(config: &Config, uses_tls: bool) -> Vec<Server> {
     let membership = &config.ensemble.membership;
     let own_id = config.server_id.filter(|_| config.is_distributed());

@@ -37,8 +37,8 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     });
     let is_whole = match printed {
         Ok(()) => true,
-        // An incomplete record does not always mean damage: a server may still be writing it. Leave the decision to
-        // `check`.
+        // An incomplete record does not always mean damage: a server may still be writing it. Let `check` decide
+        // whether the file is damaged.
         Err(InspectError::Records(error)) if !matches!(error, RecordsError::Io { .. }) => false,
         Err(error) => return Err(error),
     };
@@ -61,7 +61,8 @@ pub(super) fn print_records(
 ) -> Result<(), InspectError> {
     while let Some(record) = records.next()? {
         let line = shown(&record, zone);
-        // Print transactions with a wrong checksum twice, as Java ZooKeeper does.
+        // Like Java ZooKeeper, print a transaction twice if its checksum is wrong: first with a `CRC ERROR` prefix,
+        // then normally.
         if record.checksum != record.right_checksum() {
             writeln!(out, "CRC ERROR - {line}")?;
         }

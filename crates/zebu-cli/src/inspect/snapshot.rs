@@ -83,7 +83,8 @@ pub(super) fn print_sizes(file: &SnapshotFile, out: &mut dyn Write) -> Result<()
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let about = json!({ "progname": "zebu", "progver": env!("CARGO_PKG_VERSION"), "timestamp": now.as_secs() });
     write!(out, "[1,0,{about}")?;
-    // The arrays that have not been closed yet. Each is represented by the path of its first node.
+    // The JSON arrays that are still open. Each array holds one subtree, and is tracked here by the path of that
+    // subtree's root.
     let mut open: Vec<&str> = Vec::new();
     for (index, (path, bytes)) in nodes.iter().enumerate() {
         while open.pop_if(|parent| !is_below(path, parent)).is_some() {

@@ -18,7 +18,8 @@ pub(super) struct Subtree {
     pub(super) bytes: i64,
 }
 
-/// Returns the subtree of every node in a snapshot. Each node is directly followed by its descendants.
+/// Returns the subtree totals for every node in a snapshot, ordered so that each node is directly followed by its
+/// descendants.
 ///
 /// # Errors
 /// If the snapshot is damaged.

@@ -137,7 +137,7 @@ pub(crate) struct Reconfig {
     pub(crate) stat: bool,
 }
 
-/// The new members, in one of the forms that the command accepts.
+/// The new ensemble membership, in one of the forms that `reconfig` accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Members {
     /// Path to a dynamic configuration file.
@@ -414,9 +414,9 @@ impl Given {
         })
     }
 
-    /// Handles extra words. Before ZooKeeper 3.5, a watch or version was passed as a bare trailing word rather than an
-    /// option. zkCli now ignores a trailing version and changes the node unconditionally. This shell does the same only
-    /// for zkCli scripts.
+    /// Handles extra words after the last argument. Before ZooKeeper 3.5, a watch or version was passed as a bare
+    /// trailing word rather than an option. zkCli now ignores a trailing version and changes the node unconditionally.
+    /// This shell does the same only in zkCli compatibility mode, and otherwise rejects the command.
     fn take_surplus(&mut self, surplus: Surplus) -> Result<Option<String>, UsageError> {
         let command = self.spec.name;
         let words = std::mem::take(&mut self.surplus);

@@ -105,7 +105,7 @@ pub(crate) struct Shell {
     /// A command and its arguments.
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
-    // Keep this field last. Otherwise, the help shows the following options under the heading for TLS and SASL.
+    // Keep this field last. Otherwise, `--help` lists any options declared after it under the TLS and SASL heading.
     #[command(flatten)]
     protection: ProtectionOptions,
 }
@@ -151,8 +151,9 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Reads all keys, certificates and passwords. If a login fails and was requested only by Java client settings, the
-    /// commands run without it, as in zkCli. Those settings may belong to a server whose files other users cannot read.
+    /// Reads all keys, certificates and passwords. With `--zkcli`, a failed login is not fatal if only the Java client
+    /// settings asked for it: the commands then run unauthenticated, as in zkCli. Those settings may be meant for a
+    /// server, and name files that other users cannot read.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {
@@ -205,7 +206,7 @@ fn one_command(
     result.map(|_| ExitCode::SUCCESS)
 }
 
-/// Returns standard output. If it is a terminal, control characters are made visible.
+/// Returns standard output. If it is a terminal, control characters written to it are escaped.
 fn output() -> Box<dyn Write> {
     let out = BufWriter::new(io::stdout());
     if io::stdout().is_terminal() {

@@ -225,7 +225,8 @@ impl ProtectionOptions {
         let section = section
             .or_else(|| java.get("zookeeper.sasl.clientconfig"))
             .unwrap_or(SECTION);
-        // A JAAS file named by a Java property may be meant for a server, so it may have no client section.
+        // A JAAS file named by a Java property may be meant for a server, so it is not an error if the file has no
+        // login entry for clients.
         if self.jaas.is_none() && file.section(section).is_none() {
             return Ok(None);
         }

@@ -327,8 +327,8 @@ impl Nodes<'_> {
             ttl_ms,
         } = create;
         let full = self.chroot.full(path);
-        // A sequential node created at `/` in a chroot is named by its sequence number alone. Keep the slash before
-        // that number.
+        // A sequential node created at `/` in a chroot is named by its sequence number alone. Append a slash to the
+        // chroot path, so that the server creates a child of the chroot node rather than a sibling.
         let full = if path.as_str() == "/" && !self.chroot.is_root() && mode.is_sequential() {
             format!("{full}/")
         } else {

@@ -60,7 +60,7 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Writes a remark that is not part of the result.
+    /// Writes a warning for the user that is not part of the command's result.
     ///
     /// # Errors
     /// If the output cannot be written.
@@ -156,7 +156,7 @@ fn visible(bytes: &[u8]) -> Vec<u8> {
     shown
 }
 
-/// Makes the control characters in a string visible.
+/// Escapes the control characters in a string as `\xNN`, except for line feeds and tabs.
 pub(crate) fn visible_text(text: &str) -> String {
     String::from_utf8_lossy(&visible(text.as_bytes())).into_owned()
 }

@@ -8,7 +8,8 @@ use zebu_proto::client::Request;
 use super::client::{Client, ClientError, Ticket, child_path};
 use super::error::{On as _, ShellError, Target};
 
-/// How many getChildren requests to send ahead. Without this, the walk would wait a full round trip at each node.
+/// How many getChildren requests to pipeline during a tree walk. Without pipelining, the walk would wait a full round
+/// trip at each node.
 const AHEAD: usize = 64;
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
 const TXN_BYTES_MAX: usize = 512 * 1024;
@@ -106,7 +107,8 @@ pub(crate) fn walk(
     }
 }
 
-/// Sends getChildren for the next nodes. If sending fails, the request is sent again when its reply is needed.
+/// Sends getChildren in advance for the nodes that will be visited next. If sending fails, the request is sent again
+/// when its reply is needed.
 fn ask_ahead(client: &Client, level: &mut VecDeque<Unvisited>, watch: bool, asked: &mut usize) {
     for node in level.iter_mut().take(AHEAD) {
         if *asked >= 2 * AHEAD {

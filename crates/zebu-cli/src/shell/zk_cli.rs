@@ -62,7 +62,7 @@ impl Shell {
     }
 }
 
-/// Removes and returns the second word, which is the value of the first word, `option`.
+/// Removes and returns the value of `option`. The option is the first word in `words`, and its value is the second.
 fn value_of(words: &mut VecDeque<OsString>, option: &'static str, value: &'static str) -> Result<String, UsageError> {
     let command = "zebu shell";
     let found = words
@@ -129,7 +129,8 @@ pub(super) const fn exit_code(error: &ShellError, format: Format) -> u8 {
                 ..
             },
         ) => COMMAND_NOT_FOUND,
-        // If there is no quota, zkCli prints a message but does not fail. Scripts remove quotas that may not exist.
+        // If there is no quota, zkCli prints a message but does not fail. Scripts rely on this when they remove quotas
+        // that may not exist.
         (Format::ZkCli, ShellError::NoQuota(_)) => 0,
         _ => 1,
     }

@@ -121,7 +121,7 @@ impl Ask {
         let list = self.newest_list(&seen);
         let others = unqueried_members(&list, &seen, self.protection.tls.is_some());
         seen.extend(self.query_all(&others));
-        // Query the other servers again, to give them time to reach the zxid that the leader reported.
+        // Poll any lagging servers, to give them time to reach the zxid that the leader reported.
         let target = verdict::leader(&seen).map(|(_, served)| served.zxid);
         if let Some(target) = target.filter(|target| target.counter() > 0) {
             self.wait_for_zxid(target, &mut seen);

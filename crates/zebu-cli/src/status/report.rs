@@ -201,8 +201,8 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns the lag of a server at `zxid`, in transactions, relative to the zxid that the leader first reported.
-    /// Returns `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
+    /// Returns how many transactions a server at `zxid` is behind the zxid that the leader first reported. Returns
+    /// `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();

@@ -167,7 +167,8 @@ fn late_server_and_different_trees_and_lists_are_problems() {
     check(&seen, &["zk1:2181 and zk3:2181 have different lists of servers"]);
 }
 
-/// Java servers report some digest mismatches even in normal operation, so these are only a note.
+/// Java servers report some digest mismatches even in normal operation, so their mismatches produce a note rather than
+/// a problem.
 #[test]
 fn digest_mismatches_are_a_problem_of_zebu_and_a_note_of_java() {
     let mut seen = three();

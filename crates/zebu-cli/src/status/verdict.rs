@@ -73,8 +73,8 @@ pub(crate) struct Known {
 }
 
 /// Returns the addresses at which to query members. The server list omits TLS-only ports, and may lack other client
-/// ports too. A member with no suitable port is assumed to use the same port as `known`, because an ensemble usually
-/// uses one port on every host.
+/// ports too. If it has no suitable port for a member, the member is assumed to use the same port as the `known`
+/// server, because ensembles usually use the same port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,
@@ -84,7 +84,7 @@ pub(crate) fn likely_clients(
     let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
     let guess = |sid: Sid| {
         let (host_here, known) = (host(sid)?, known?);
-        // If this member shares a host with `known`, the port is already taken by `known`.
+        // A member on the same host as the `known` server cannot be using the same port, so do not guess its address.
         let is_taken = known.sid.and_then(host) == Some(host_here);
         (!is_taken).then(|| Server::new(host_here, known.port))
     };
@@ -158,7 +158,8 @@ impl Verdict {
         }
     }
 
-    /// Checks servers that reported no server list. This is acceptable only for a lone standalone server.
+    /// Checks the servers when no server list is available. Having no list is acceptable only for a single standalone
+    /// server.
     fn without_list(&mut self, seen: &[Seen]) {
         for one in seen {
             match &one.served {
@@ -328,8 +329,8 @@ impl Verdict {
             if served.zxid >= target || is_other {
                 continue;
             }
-            // A follower learns about a new epoch only when the epoch's first transaction arrives. Until then, an older
-            // zxid is not a problem.
+            // A follower's zxid moves to a new epoch only when the epoch's first transaction arrives. Until then, an
+            // older zxid is not a problem.
             if target.counter() == 0 {
                 self.note(format!("epoch {} has no transaction yet", target.epoch()));
                 continue;

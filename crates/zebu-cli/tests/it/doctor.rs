@@ -14,7 +14,7 @@ fn doctor(arguments: &[&str], directory: &Path) -> Output {
     command.env_clear().current_dir(directory).output().unwrap()
 }
 
-/// Returns the facts from all findings for which `is_wanted` returns `true`.
+/// Returns the `fact` field of each finding for which `is_wanted` returns `true`.
 fn facts(output: &Output, is_wanted: impl Fn(&Value) -> bool) -> Vec<String> {
     let document: Value = serde_json::from_slice(&output.stdout).unwrap();
     let findings = document["findings"].as_array().unwrap().iter();

@@ -79,7 +79,7 @@ fn write_store(path: &Path, password: &str, host: Ipv4Addr, authority: &Certifie
     fs::write(path, store.writer(password).write().unwrap()).unwrap();
 }
 
-/// Replaces the hosts and ports in a configuration line.
+/// Replaces the hosts and ports in a configuration line with the local ones that the test uses.
 fn local_line(line: &str, me: usize, ports: &[Ports]) -> String {
     let (key, value) = line.split_once('=').unwrap_or((line, ""));
     let host = ports[me].host;

@@ -21,7 +21,7 @@ fn text(bytes: &[u8]) -> &str {
     str::from_utf8(bytes).unwrap()
 }
 
-/// The stand-in program only prints its arguments, so the test does not need IPv6.
+/// The test replaces `zebu` with a program that only prints its arguments, so the machine does not need IPv6.
 #[test]
 fn status_asks_at_an_ipv6_address_with_and_without_brackets() {
     let dir = tempfile::tempdir().unwrap();

@@ -11,8 +11,8 @@ fn signal_ends_a_server_that_is_still_starting() {
     let config = dir.path().join("zoo.cfg");
     assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
     let mut process = serve().arg(&config).stderr(Stdio::null()).spawn().unwrap();
-    // Opening the pipe for writing succeeds once the server has opened it for reading. The server then waits for its
-    // configuration, which never arrives.
+    // The configuration file is a named pipe. Opening it for writing blocks until the server has opened it for reading.
+    // The server then waits for its configuration, which never arrives.
     let _writer = fs::File::options().write(true).open(&config).unwrap();
     terminate(&process);
     assert_eq!(end_of(&mut process).code(), Some(0));

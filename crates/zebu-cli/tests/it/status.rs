@@ -184,8 +184,8 @@ fn status_of_one_server_finds_the_whole_ensemble() {
 #[test]
 fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
     let ensemble = Ensemble::start(|_| String::new(), "4lw.commands.whitelist=srvr");
-    // The server list has no client ports, all servers run on the same host, and none of them reports its id. The check
-    // cannot match servers to list entries, so it only verifies that there are three of each.
+    // The server list has no client ports, all servers run on the same host, and none of them reports its id. So `zebu
+    // status` cannot match servers to list entries, and only verifies that there are three of each.
     let document = ensemble.until(&ensemble.all(), |document| document["ok"] == true);
     assert_eq!(document["list"]["members"].as_array().unwrap().len(), 3, "{document:#}");
     let has_note = |document: &Value, words: &str| {

@@ -46,10 +46,10 @@ pub(super) struct Clients<C> {
     bound: BTreeMap<SessionId, ConnId>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// The connection that sent each sync still awaiting confirmation from the leader or its quorum, in arrival order.
+    /// For each sync that the leader or its quorum has not confirmed yet, the connection that sent it. Oldest first.
     syncs: VecDeque<ConnId>,
-    /// Clients whose next reply must wait for a transaction to be applied, either for a sync or for writes from earlier
-    /// connections. Sorted by transaction, so lookups stay fast even when many clients are waiting.
+    /// Clients whose next reply must wait until a transaction is applied, because of a sync or because of writes from
+    /// their earlier connections. Sorted by zxid, so lookups stay fast even when many clients are waiting.
     syncs_due: BTreeSet<(Zxid, Key)>,
 }
 

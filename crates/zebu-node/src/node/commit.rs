@@ -1,5 +1,6 @@
 //! Transactions in flight: those that have been prepared or received but not yet applied. This module logs them,
-//! applies them once they are committed, and sends the replies. They are kept when the server's role ends.
+//! applies them once they are committed, and sends the replies. Transactions stay in flight even when the server's role
+//! ends.
 
 use alloc::collections::VecDeque;
 use core::cell::{RefCell, RefMut};
@@ -52,8 +53,8 @@ pub(super) struct History {
     /// tree received from a leader, until that tree is saved to disk.
     is_from_disk: bool,
     pub(super) digests: Digests,
-    /// The first zxid of the last epoch in which this server had a leader. No transaction has this zxid, but Java
-    /// leaders report it to clients as the last zxid.
+    /// The zxid with counter 0 of the last epoch in which this server had a leader. No transaction has this zxid, but
+    /// Java leaders report it to clients as the last zxid.
     pub(super) begun: Zxid,
 }
 
@@ -82,8 +83,8 @@ impl History {
         }
     }
 
-    /// Replaces the tree. A fuzzy tree is one captured during writes, so it may contain some effects of later
-    /// transactions.
+    /// Resets the transaction state after the tree has been replaced. `is_fuzzy` means that the tree was copied while
+    /// writes continued, so it may contain some effects of later transactions.
     pub(super) fn replace(&mut self, tree: &Tree, is_fuzzy: bool) {
         let last = tree.last_zxid();
         let replayed = tree.replayed();

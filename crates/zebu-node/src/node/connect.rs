@@ -97,8 +97,8 @@ impl<C: Connection> Common<C> {
         (session, requester)
     }
 
-    /// Resumes a session on this connection and closes its previous connection. `read_only` is the response's read-only
-    /// byte. `learning` holds the learner state, if this server is a learner.
+    /// Resumes a session on this connection and closes its previous connection. `read_only` is the optional read-only
+    /// flag for the connect response. `learning` holds the learner state, if this server is a learner.
     pub(super) fn resume(
         &mut self,
         conn: &C,
@@ -162,8 +162,8 @@ pub(super) fn response(handle: &SessionHandle, read_only: Option<bool>) -> Conne
     }
 }
 
-/// Tells a client that its session does not exist. If the client's request contains the read-only byte, the response
-/// says whether this server is read-only.
+/// Tells a client that its session does not exist. If the connect request included the optional read-only flag, the
+/// response says whether this server is read-only.
 pub(super) fn refuse<C: Connection>(
     conn: &C,
     read_only: Option<bool>,

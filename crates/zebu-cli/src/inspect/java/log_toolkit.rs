@@ -104,7 +104,7 @@ impl LogToolkit {
             }
             Ok(None) => {
                 out.flush()?;
-                // Ignore errors: nothing else needs to be done after this message.
+                // Ignore a failure to print this message: there is nothing left to do.
                 let _ = writeln!(io::stderr(), "Recovery aborted.");
                 Ok(0)
             }
@@ -323,7 +323,8 @@ mod tests {
         (code, String::from_utf8(out).unwrap())
     }
 
-    /// Length of a record in the log built by `damaged`: prefix, transaction header, error code and end marker.
+    /// Length of a record in the log built by `damaged`: checksum and length field, transaction header, error code and
+    /// end marker.
     const RECORD_BYTES: usize = 12 + 32 + 4 + 1;
 
     /// A log with four transactions; the second and third have bad checksums.

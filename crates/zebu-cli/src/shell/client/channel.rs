@@ -19,7 +19,7 @@ pub(crate) struct Channel {
     sender: Sender,
     /// Buffer for encrypted bytes. Empty on a plaintext connection.
     wire: Vec<u8>,
-    /// Decrypted bytes. Those before `start` have been read.
+    /// Decrypted bytes. The bytes before index `start` have already been consumed.
     plain: Vec<u8>,
     start: usize,
 }

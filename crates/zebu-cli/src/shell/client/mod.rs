@@ -33,8 +33,9 @@ pub(crate) use watches::Removed;
 
 use session::{Reply, Session};
 
-/// Minimum request timeout; the session timeout is used instead if it is longer. A timed-out request does not close the
-/// connection. The server handles pings and requests in order, so ping replies already show whether it is slow or dead.
+/// Minimum request timeout; the session timeout is used instead if it is longer. The client does not close the
+/// connection when a request times out: the server handles pings and requests in order, so ping replies already show
+/// whether the server is slow or dead.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time limit for the closeSession reply. If none arrives, the session expires after its timeout.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

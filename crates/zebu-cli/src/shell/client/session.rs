@@ -158,7 +158,7 @@ struct State {
     phase: SessionState,
     session: SessionId,
     password: Password,
-    /// The timeout granted by the server or, before the first connection, the requested one.
+    /// The session timeout granted by the server or, before the first connection, the one that the client requested.
     timeout: Duration,
     last_zxid: Zxid,
     last_xid: Xid,
@@ -280,7 +280,7 @@ impl Session {
             if writer.is_some() {
                 return self.send(writer, request);
             }
-            // The connection was lost right after the wait, so wait for the next one.
+            // The connection was lost right after it became available, so wait for the next one.
         }
     }
 
@@ -669,7 +669,7 @@ impl Session {
 
     /// Cleans up after a lost connection. All requests in flight fail.
     fn lost(&self, connection: &Connection, loss: &Loss) {
-        // Shut down the connection first, because a blocked writer may hold the lock.
+        // Close the socket first, because a thread blocked in a write may be holding the `writer` lock.
         connection.stream.close();
         *self.writer.lock() = None;
         let mut state = self.state.lock();
