@@ -175,7 +175,7 @@ impl Plan {
 /// Role of a server in the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seat {
-    /// The server that the contender is compared with.
+    /// The reference server, against which the other server (the contender) is compared.
     Baseline,
     /// The server under test.
     Contender,
@@ -190,7 +190,7 @@ impl Seat {
         }
     }
 
-    /// Returns the order in which to measure the two servers in this pair. The order alternates from pair to pair.
+    /// Returns the order in which to run the two servers for one pair of measurements. It alternates between pairs.
     pub fn order(pair: u32) -> [Self; 2] {
         if pair.is_multiple_of(2) {
             [Self::Baseline, Self::Contender]
@@ -324,7 +324,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         None if with_tls => JavaVersion::Maven39,
         None => JavaVersion::Debian38,
     };
-    // Check that Java ZooKeeper is installed before starting the release build, which takes minutes.
+    // Check that Java ZooKeeper is installed before starting zebu's release build, which takes minutes.
     java.class_path(workspace)?;
     if options.parts.contains(&Part::Stalls) && options.contender != Contender::Zebu {
         bail!("the part stalls measures only zebu");

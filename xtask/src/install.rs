@@ -14,7 +14,7 @@ use crate::interop::{console, java_clients, kazoo, secure_clients};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
-/// Software that a step requires in addition to the Rust toolchain.
+/// Software that a test step requires in addition to the Rust toolchain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// The toolchain's formatter.
@@ -165,7 +165,7 @@ impl Need {
     }
 }
 
-/// Installs the missing requirements. Runs no checks, so the returned tally is empty.
+/// Installs the missing requirements. Runs no checks, so the returned pass and fail counts are zero.
 ///
 /// # Errors
 /// When an installation fails. If Debian packages must be installed as root, the message gives the command to run.

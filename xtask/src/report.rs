@@ -138,7 +138,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Starts the periodic "still running" messages for the step `name`.
+    /// Starts printing periodic "still running" messages for the named step.
     pub fn start(name: &str, progress: &Progress) -> Self {
         if progress.screen.terminal {
             return Self {

@@ -55,7 +55,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     let mut reports = Vec::new();
     thread::scope(|scope| {
-        // The installation mostly waits for downloads, so steps that need nothing from it go ahead.
+        // Install in the background (mostly waiting for downloads), so steps without requirements can run meanwhile.
         scope.spawn(|| LazyLock::force(&installation));
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {
@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs the steps of a group concurrently. Of `total` steps, `before` precede the group.
+/// Runs a group's steps concurrently. `before` is the number of earlier steps; `total` counts all steps.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -99,8 +99,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Divides the selected steps into groups that each run concurrently. A low-priority step is grouped only with its
-/// direct successor in the full step list, because later steps may need its result.
+/// Divides the selected steps into groups whose steps run concurrently. A low-priority step is grouped only with the
+/// step right after it in the full list, because later steps may need its result.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;
@@ -139,7 +139,7 @@ pub(crate) fn side_by_side<S: Sync, R: Send>(
     all.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Records a new baseline for the step `kazoo` or `kazoo-ensemble`. Returns `true` on success.
+/// Records which tests pass on Java, as the `kazoo` or `kazoo-ensemble` step's baseline. Returns `true` on success.
 pub fn record_kazoo(workspace: &Workspace, rounds: u32, is_ensemble: bool) -> bool {
     let setup = if is_ensemble {
         kazoo::Setup::Ensemble
@@ -158,7 +158,7 @@ pub fn record_kazoo(workspace: &Workspace, rounds: u32, is_ensemble: bool) -> bo
     )
 }
 
-/// Records a new baseline for the step `java-clients`. Returns `true` on success.
+/// Records which tests pass on Java, as the `java-clients` step's baseline. Returns `true` on success.
 pub fn record_java_clients(workspace: &Workspace, rounds: u32) -> bool {
     let needs = BTreeSet::from([Need::Java, Need::MavenZooKeeper, Need::JavaClientTests, Need::Iproute2]);
     let what = "the tests of Java clients on the Java server";
@@ -168,13 +168,13 @@ pub fn record_java_clients(workspace: &Workspace, rounds: u32) -> bool {
     })
 }
 
-/// Runs the step `crash` with the given options. Returns `true` if no data was lost.
+/// Runs the `crash` step with the given options. Returns `true` if no data was lost.
 pub fn crash(workspace: &Workspace, options: &crash::Options) -> bool {
     let what = "kill -9 under write load loses nothing";
     run_alone(workspace, "crash", what, |context| crash::run_with(context, options))
 }
 
-/// Runs the tests of `cargo xtask migrate`, which are more extensive than the step `migration`. Returns `true` if all
+/// Runs the tests of `cargo xtask migrate`, which are more extensive than the `migration` step. Returns `true` if all
 /// passed.
 ///
 /// # Errors
@@ -184,7 +184,7 @@ pub fn migrate(workspace: &Workspace, options: &migration::Options) -> Result<bo
     with_all_servers(workspace, "migrate", what, |context| migration::run(context, options))
 }
 
-/// Runs the tests of `cargo xtask reconfig`, which are more extensive than the step `reconfiguration`. Returns `true`
+/// Runs the tests of `cargo xtask reconfig`, which are more extensive than the `reconfiguration` step. Returns `true`
 /// if all passed.
 ///
 /// # Errors
@@ -196,7 +196,7 @@ pub fn reconfig(workspace: &Workspace, options: &reconfiguration::Options) -> Re
     })
 }
 
-/// Runs `run` as a step after installing every Java release and building zebu.
+/// Installs every Java release, builds zebu, and then runs the `run` function as a step.
 fn with_all_servers(
     workspace: &Workspace,
     name: &'static str,

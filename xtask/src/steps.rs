@@ -32,7 +32,7 @@ pub struct Step {
 pub enum Machine {
     /// The step runs alone, because it keeps all cores busy or its result depends on timing.
     Alone(&'static str),
-    /// Other steps of this kind can run at the same time, because they mostly wait and their results do not depend on
+    /// The step can run alongside other `Shared` steps, because they mostly wait and their results do not depend on
     /// timing.
     Shared(&'static str),
     /// The step only compiles code. It runs alongside the next step, at the lowest priority.

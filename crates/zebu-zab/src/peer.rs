@@ -97,9 +97,10 @@ pub struct Peer {
     /// How long an elected server waits for a quorum of voters to report their accepted epochs, in milliseconds
     /// (`zookeeper.leader.maxTimeToWaitForEpoch`).
     epoch_wait_ms_max: Option<u64>,
-    /// Whether the oracle permits this server to lead alone in an ensemble with two voters.
+    /// Whether the oracle (an external tie-breaker, see `oraclePath`) permits this server to lead alone in an ensemble
+    /// with two voters.
     may_lead_alone: bool,
-    /// Whether this server defers to any other candidate with the same history.
+    /// Whether this server lets any other candidate with the same history win the election.
     yields: bool,
     #[cfg(feature = "faults")]
     faults: Faults,
@@ -120,8 +121,8 @@ pub struct Faults {
     /// Whether this server, when leading, may ask a learner to truncate to a transaction missing from the learner's
     /// log. Java leaders do this.
     pub truncates_anywhere: bool,
-    /// Whether this server, as a learner, forgets a configuration change too early: before the leader's tree has
-    /// replaced the transaction that made the change.
+    /// Whether this server, as a learner, forgets a configuration change too early, while the transaction that made the
+    /// change is still on disk and has not yet been replaced by the leader's snapshot.
     pub forgets_changes: bool,
 }
 
@@ -346,14 +347,16 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // Saving an epoch is not enough to trust this server's data again. An epoch is saved before any of its
-        // transactions are logged, and the leader's history may include some of them.
+        // Saving the epoch does not by itself make this server's data trustworthy again: the leader's whole history
+        // must be stored too. That history may include transactions of the new epoch, which are logged only after the
+        // epoch is saved.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
     }
 
-    /// Reports that the memory-only part of the history was lost. `current_epoch` is the epoch of the history on disk.
+    /// Reports that transactions held only in memory were lost when the data was reloaded from disk. `current_epoch` is
+    /// the epoch of the history on disk.
     pub const fn history_is_of(&mut self, current_epoch: Epoch) {
         self.own.current_epoch = current_epoch;
     }
@@ -367,8 +370,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // Forget a truncated configuration change before logging anything else. Otherwise, later transactions with
-        // higher zxids would make it look as if the change were still in the log.
+        // If the truncation removed a configuration change, forget that change before logging anything else. Otherwise,
+        // later transactions with higher zxids would make it look as if the change were still in the log.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -542,8 +545,9 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // Keep a newer configuration change as long as its transaction is still on disk. The learner reports
-                // the leader's configuration again once the tree is installed.
+                // While the leader's snapshot is being installed, do not let the leader's older configuration replace a
+                // newer one whose transaction is still on disk. The learner reports the leader's configuration again
+                // once the snapshot is installed.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),

@@ -45,8 +45,8 @@ pub(crate) struct Ballot {
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender runs a release that updates the epoch in its vote once a leader is established (format
-    /// version above 0).
+    /// Whether the sender's notification has a format version above 0. Releases that send such versions update the
+    /// epoch in their vote once a leader is established.
     pub(crate) is_versioned: bool,
 }
 

@@ -183,7 +183,7 @@ impl Generator {
     }
 
     /// Connects mock observers to the quorum port of an idle leader whose last transaction is `zxid`. Some keep
-    /// reading; the others stall. After `seconds`, returns how many transactions the slowest reader has received.
+    /// reading; the rest stall. After `seconds`, returns how many transactions the slowest reading one has received.
     ///
     /// # Errors
     /// When a mock observer that keeps reading loses its connection.

@@ -18,7 +18,7 @@ pub enum Better {
     Higher,
     /// Lower values are better, as for time and memory.
     Lower,
-    /// The figure is informational: it describes the measurement rather than a server's performance.
+    /// An informational figure: it describes the measurement rather than a server's performance.
     Neither,
 }
 

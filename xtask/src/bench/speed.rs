@@ -9,7 +9,7 @@ use super::procfs::settle;
 use super::report::{Better, Metric, Results};
 use super::{Bench, Seat, say};
 
-/// Workloads with one outstanding request measure latency. Those with 3200 measure throughput.
+/// Workloads with one request in flight measure latency; those with 3200 in flight measure throughput.
 const WORKLOADS: [Workload; 4] = [
     Workload {
         name: "get 1 KB, 1 x 1",

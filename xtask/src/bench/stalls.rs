@@ -16,8 +16,8 @@ use super::procfs::{Memory, settle};
 use super::report::spread;
 use super::{Bench, Seat, ensemble, say};
 
-/// Workloads whose cost grows with the amount of client state. Each entry has a description, the generator's argument,
-/// and how many seconds the server stays busy after the clients finish.
+/// Workloads whose cost grows with the amount of client state. Each entry holds a description, the load generator's
+/// `--work` argument, and how many seconds the server stays busy after the clients finish.
 const WORK: [(&str, &str, u32); 3] = [
     ("10 million watches are set and end", "watches:10000000", 13),
     ("100,000 sessions are opened and expire", "sessions:100000", 13),

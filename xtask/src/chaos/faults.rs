@@ -22,7 +22,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Time limit for all servers to serve clients again after the last fault has ended. It covers an election, a
 /// synchronization, and the start of JVMs on a loaded machine.
 const BACK_WITHIN: Duration = Duration::from_secs(45);
-/// After this many rounds of faults, the run waits until all servers serve clients.
+/// Number of rounds of faults between pauses. Each pause lasts until all servers serve clients again.
 const ROUNDS_BEFORE_REST: u64 = 4;
 
 /// A fault in an ensemble.
@@ -346,7 +346,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Checks whether a server's process has exited. Records the exit as a fault, unless the server's disk was full.
+    /// Checks whether a server's process has exited. Records the exit as a failure unless a full disk explains it.
     fn note_end(&mut self, index: usize) -> Result<()> {
         let was_full = self.full.contains(&index);
         let Some(status) = self.ensemble.member(index).ended()? else {
@@ -392,7 +392,7 @@ impl Faults {
                 return Err(error);
             }
         }
-        // All servers serve clients again, so an earlier full disk no longer excuses an exit.
+        // All servers are serving clients again, so from now on an exit cannot be blamed on an earlier full disk.
         self.full.clear();
         self.figures.recoveries.push(begin.elapsed());
         self.log(&format!(
@@ -404,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts servers that exited late, after the faults had ended, as a result of a full disk. Returns whether there
-    /// were any.
+    /// Restarts servers that exited because of a full disk, but only after the faults had ended. Returns whether any
+    /// server was restarted.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

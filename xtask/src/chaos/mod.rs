@@ -123,7 +123,7 @@ pub fn step(context: &Context) -> Result<Tally> {
         ];
         let (passed, output) = context.run_for_result(&mut isolation::command(arguments)?)?;
         context.announce(&output);
-        // A run also fails if the checker misses a planted violation.
+        // A run also fails if the checker misses a violation that was inserted on purpose.
         tally = tally.plus(Tally {
             passed: u64::from(passed),
             failed: u64::from(!passed),

@@ -238,7 +238,7 @@ fn print(report: &Report) {
     );
 }
 
-/// Prints all results. Returns `true` if all checks pass and every planted violation is found.
+/// Prints all results. Returns `true` if all checks pass and every deliberately inserted violation is found.
 fn conclude(findings: &Findings, options: &Options, folder: &Path) -> Result<bool> {
     for line in &findings.summary {
         println!("{line}");
@@ -287,7 +287,7 @@ fn show(findings: &[String]) {
     println!("  by kind: {shown:?}");
 }
 
-/// Plants violations in the history one at a time, and checks that each is detected.
+/// Inserts violations into the history one at a time, and verifies that the checker detects each.
 fn planted(findings: &Findings, options: &Options) -> Result<bool> {
     let plants = match options.plant {
         Some(plant) => vec![plant],

@@ -25,7 +25,7 @@ struct Snapshot {
     digest: i64,
 }
 
-/// Returns how many digest mismatches a Java server wrongly reports each time it loads this data directory.
+/// Returns how many false digest mismatches a Java server reports each time it loads this data directory.
 pub(super) fn false_alarms(data: &Path) -> u64 {
     // Ignore errors, because the folder does not exist until the member has started for the first time.
     let entries = fs::read_dir(data.join("version-2")).into_iter().flatten().flatten();

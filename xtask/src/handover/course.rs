@@ -30,7 +30,7 @@ pub(super) struct Promise {
     pub(super) last: i64,
 }
 
-/// What is known about a member and its ensemble.
+/// The test's record of the ensemble's history and of what the member under test has acknowledged.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Knowledge {
     /// The committed transactions.
@@ -43,7 +43,7 @@ pub(super) struct Knowledge {
     pub(super) promise: Promise,
 }
 
-/// The end of a member's history: the number of committed transactions, and the number of uncommitted ones after them.
+/// A position in a member's history: the number of committed transactions, then the number of uncommitted ones.
 type Place = (usize, usize);
 
 /// Parameters for checking that a member's tree matches the leader's: the port to query, and the number of false digest
@@ -62,7 +62,7 @@ pub(super) struct Counters {
 /// What happens during one run of a member, in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
-    /// Number of transactions committed over the two previous epochs while the member was away.
+    /// Number of transactions committed while the member was down. They are spread over two epochs.
     pub(super) missed: u32,
     /// Synchronization method. `None` selects the method that a real leader would use.
     pub(super) way: Option<Way>,
@@ -94,7 +94,7 @@ impl Knowledge {
         self.begins.insert(epoch, self.history.last());
     }
 
-    /// Commits `count` transactions without the member, in two epochs with different leaders.
+    /// Commits `count` transactions that the member misses, spread over two epochs with different leaders.
     fn miss(&mut self, count: u32) {
         for part in [count.div_ceil(2), count / 2].into_iter().filter(|part| *part > 0) {
             let epoch = self.newest_epoch().max(self.promise.accepted) + 1;
@@ -202,8 +202,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Acts as the leader of a newly started member for one run, and checks the member's state. While waiting, calls
-    /// `look`, which must fail if the member has exited.
+    /// Plays the leader for one run of a newly started member, and checks the member's state. While waiting, polls the
+    /// `look` callback, which must return an error if the member has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,

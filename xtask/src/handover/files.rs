@@ -76,7 +76,7 @@ impl Image {
         Ok(())
     }
 
-    /// Writes the image to a new folder. Trailing zeros in a file become a hole and take no space.
+    /// Writes these files to a new folder. A file's trailing zeros become a sparse hole and take no space.
     pub(super) fn write(&self, root: &Path) -> Result<()> {
         fs::create_dir_all(root)?;
         for folder in &self.folders {
@@ -123,7 +123,7 @@ enum Content {
     },
 }
 
-/// The state of a folder after the system calls of one process.
+/// A model of a folder as changed by one process's system calls. Tracks both synced and unsynced state.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     root: PathBuf,

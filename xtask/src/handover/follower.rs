@@ -24,8 +24,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects as soon as the member listens for followers. While waiting, calls `look`, which must fail if the member
-    /// has exited.
+    /// Connects as soon as the member listens for followers. Polls `look`, which must fail if the member has exited.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {
@@ -46,7 +45,7 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Accepts the member's epoch, reporting the epoch and zxid from the member's vote as the follower's own.
+    /// Accepts the member's new epoch. Claims to have the same history as the member, as given in `vote`.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);

@@ -1,4 +1,4 @@
-//! A worker that runs members, crashes them and starts other servers on their directories.
+//! A worker that runs a member, simulates crashes, and starts other servers on the resulting data directories.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -35,7 +35,7 @@ pub(super) struct Lane<'a> {
     homes: usize,
 }
 
-/// A crash in a scenario, and what is known about the member at that point.
+/// A crash in a scenario, and the state that the member is expected to have at that point.
 struct Case<'a> {
     scenario: &'static Scenario,
     product: Product,
@@ -144,8 +144,7 @@ impl<'a> Lane<'a> {
         verdict.tally
     }
 
-    /// Records a scenario. Returns every crash that could have interrupted it, and what is known about the member
-    /// afterwards.
+    /// Records a scenario. Returns every crash that could have interrupted it, and the expected state at its end.
     fn recorded(&mut self, scenario: &Scenario, product: Product) -> Result<(Vec<Crash>, Knowledge)> {
         let home = self.home();
         let mut knowledge = Knowledge::default();

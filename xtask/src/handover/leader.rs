@@ -32,7 +32,7 @@ pub(super) enum Way {
     Tree,
 }
 
-/// The state that a member reports before it receives any data.
+/// The state that a member reports to the leader before it is synchronized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
     /// The member's vote for itself in the election, if it has sent one.
@@ -94,8 +94,8 @@ impl Leader {
     }
 
     /// Waits for the member to connect, reads its state, and makes it accept a new epoch. `choose` derives the new
-    /// epoch from the member's last accepted epoch. `look` is called while waiting and must fail if the member has
-    /// exited.
+    /// epoch from the member's last accepted epoch. The `look` callback is polled while waiting and must return an
+    /// error if the member has exited.
     pub(super) fn meet(
         &self,
         config: String,

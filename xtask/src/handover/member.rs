@@ -64,7 +64,7 @@ impl Home {
     }
 }
 
-/// JVMs that run one member at a time, started on first use.
+/// A pool of JVMs, each started on first use and each running one member at a time.
 #[derive(Debug)]
 pub(super) struct Hosts<'a> {
     context: &'a Context,

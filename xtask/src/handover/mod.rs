@@ -119,8 +119,8 @@ enum Then {
 }
 
 impl Then {
-    /// Returns the sequences of servers to start after a crash of `crashed`. After a crash of Java, sequences without
-    /// zebu are omitted.
+    /// Returns the sequences of servers to start after the `crashed` server has crashed. If that was a Java server,
+    /// sequences without zebu are omitted.
     fn orders(&self, crashed: Product, random: &mut Random) -> Vec<Vec<Product>> {
         match self {
             Self::These(products) => vec![products.clone()],

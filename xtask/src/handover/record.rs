@@ -254,8 +254,8 @@ impl Player<'_> {
         Ok(Some((open.inode, offset)))
     }
 
-    /// Returns the directory after a write that was interrupted halfway, at a sector boundary. Returns `None` if the
-    /// call cannot be interrupted in this way.
+    /// Returns the directory as it would be if this write were cut off halfway, at a sector boundary. Returns `None` if
+    /// the call cannot be interrupted in this way.
     fn half(&self, call: &Call) -> Result<Option<Image>> {
         const SECTOR_BYTES: usize = 512;
         let Some((file, offset)) = self.place(call)? else {
@@ -297,7 +297,7 @@ impl Player<'_> {
         Ok(())
     }
 
-    /// Records what the member acknowledges by sending this packet.
+    /// Updates the record of what the member has acknowledged, given a packet that it sent.
     fn promise(&mut self, packet: &Packet) {
         let Leadership { begin, promise, .. } = self.leadership;
         let epoch = promise.accepted;
@@ -313,8 +313,8 @@ impl Player<'_> {
                 promise.current = epoch;
                 promise.last = promise.last.max(begin);
             }
-            // The member sends these messages when it leads. They count as acknowledgements too, because followers rely
-            // on them.
+            // The member sends these messages as leader. They too must hold after a crash, because followers rely on
+            // them.
             wire::LEADERINFO => promise.accepted = epoch,
             wire::UPTODATE => promise.current = epoch,
             wire::ACK => promise.last = promise.last.max(packet.zxid),

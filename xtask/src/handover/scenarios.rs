@@ -31,7 +31,7 @@ const SHORT: Stretch = Stretch {
     ..NOTHING
 };
 
-/// Leaves the member with two uncommitted transactions that no other member has.
+/// A run that leaves the member with two uncommitted transactions that no other member has.
 const ALONE: Stretch = Stretch {
     uncommitted: 2,
     ..SHORT

@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 
-/// The recorded calls. `lseek`, `openat` and `close` are needed to find the file and offset of a plain `write`.
+/// The system calls to trace. `lseek`, `openat` and `close` are needed to find the file and offset of a `write`.
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,truncate,ftruncate,fallocate,fsync,fdatasync,\
     rename,renameat,renameat2,link,linkat,symlink,symlinkat,unlink,unlinkat,rmdir,mkdir,mkdirat,\
     connect,accept,accept4,close,fcntl,sendto,sendmsg,copy_file_range,sendfile";
@@ -64,7 +64,7 @@ impl Call {
             .with_context(|| format!("no number at {place} in {}({})", self.name, self.arguments))
     }
 
-    /// Returns whether the arguments contain the string `word`.
+    /// Returns whether `word` occurs in the call's arguments.
     pub(super) fn has(&self, word: &str) -> bool {
         self.arguments.contains(word)
     }

@@ -48,7 +48,7 @@ pub(super) struct Vote {
     pub(super) zxid: i64,
 }
 
-/// The election ports of servers 1 and 2. They close when this value is dropped.
+/// The election ports of servers 1 and 2. They are closed when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Voters {
     /// Ports of servers 1 and 2.

@@ -32,8 +32,8 @@ const LINES: [&[&str]; 2] = [
     ],
 ];
 
-/// Starts randomly chosen servers on one directory, one after the other, and crashes each of them. `seed` determines
-/// the choices. A start counts as a check only if its failure would be blamed on zebu.
+/// Starts randomly chosen servers on one directory, one after the other, and crashes each. `seed` determines the
+/// choices. A start counts as a check only if the starting server or the last one to crash is zebu.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -58,7 +58,7 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                     product.name(),
                     image.listing()
                 ));
-                // Ignore a crash that changed nothing: the files are still those left by the previous crash.
+                // If this run changed nothing, the files still count as left by the server that crashed before.
                 if image != found || knowledge.promise != promise {
                     crashed = Some(product);
                 }
@@ -116,8 +116,8 @@ fn live(
     let mut after = knowledge.clone();
     let crashes = lane.record(lines, product, &home, &mut after, stretch)?;
     fs::remove_dir_all(&home.folder)?;
-    // For Java ZooKeeper 3.8.0, test only the last crash point. That release acknowledges a history before writing it,
-    // so earlier crashes may lose acknowledged data.
+    // For Java ZooKeeper 3.8.0, test only the last crash point. That release acknowledges the leader's history before
+    // writing it to disk, so earlier crashes may lose acknowledged data.
     let is_true = product != Product::Java(JavaVersion::Debian38);
     let crash = if is_true {
         random.pick(&crashes)

@@ -31,7 +31,7 @@ use zebu_testkit::random::Random;
 const ROUNDS: u64 = 50;
 /// Number of crashes per data directory. Five are enough to accumulate several logs and snapshots.
 const ROUNDS_PER_LIFE: u64 = 5;
-/// Number of servers that the step tests in parallel. A test spends most of its time waiting.
+/// Number of servers to test in parallel. Each test spends most of its time waiting.
 const LANES: usize = 2;
 
 /// Server configurations, used in rotation: one per data directory.
@@ -210,7 +210,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
     }
 }
 
-/// Damages a server's log. Returns how the damage was detected.
+/// A function that damages a server's log and returns a description of how the damage was detected.
 type Plant = fn(Life) -> Result<String>;
 
 /// Verifies that lost data is detected: damages zebu's log and expects an error.

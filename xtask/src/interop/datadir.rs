@@ -205,7 +205,7 @@ struct Hop {
     first: Dump,
     /// The tree that a client read just before the server was stopped; `None` if it was killed.
     last: Option<Dump>,
-    /// The log file whose last transaction was torn. A newer log may exist that has no transaction yet.
+    /// The log file whose last transaction was cut in half. There may also be a newer log file that is still empty.
     torn: Option<PathBuf>,
     /// A copy of the data directory as the server left it.
     left: PathBuf,
@@ -401,8 +401,8 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that a killed server may have left incomplete: the newest log, and snapshots written by Java
-        // servers. Zebu's incomplete snapshots have a different name. Java does not finish its files on SIGTERM either.
+        // Ignore files that may be incomplete: the newest log after a kill, and a Java server's newest log and
+        // snapshots, which it does not finish even on SIGTERM. Zebu's incomplete snapshots have a temporary name.
         let is_abrupt = hop.end != Stop || hop.product != Z;
         let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));

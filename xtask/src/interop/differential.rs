@@ -68,7 +68,7 @@ pub fn run(context: &Context) -> Result<Tally> {
 fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -> Result<Answers> {
     let folder = folder.join(product.name());
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    // Each driver has its own servers. Two at once leave the cores idle often enough that events are not late.
+    // Each driver has its own servers. Run only two drivers at once, so that CPU load does not delay events.
     let answers = side_by_side(2, drivers, |_, driver| {
         let mut answers = Answers::new();
         for profile in driver.profiles() {

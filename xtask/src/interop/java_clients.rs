@@ -96,7 +96,7 @@ const CLASSES: [&str; 61] = [
     "org.apache.zookeeper.test.ReconfigTest",
 ];
 
-/// Slow tests. Each runs in parallel with the other tests in its class.
+/// Slow tests. Each gets its own job, so it can run in parallel with the rest of its class.
 const LONG: [&str; 22] = [
     "TestFrameworkEdges.testReconnectAfterLoss",
     "TestFrameworkEdges.testProtectionWithKilledSession",
@@ -156,7 +156,7 @@ pub fn record(context: &Context, rounds: u32) -> Result<Tally> {
     })
 }
 
-/// Compiles the substitute classes and removes the logs of the previous run.
+/// Compiles the classes that replace the suites' in-process servers, and removes the previous run's logs.
 fn build(context: &Context) -> Result<()> {
     let workspace = context.workspace();
     let classes = classes(workspace);
@@ -326,7 +326,7 @@ fn classes(workspace: &Workspace) -> PathBuf {
     workspace.interop_target("java-clients").join("classes")
 }
 
-/// Returns the class path, with the substitute classes first.
+/// Returns the class path. The classes that replace the suites' in-process servers come first.
 fn class_path(workspace: &Workspace) -> Result<OsString> {
     std::env::join_paths([classes(workspace), libraries(workspace).join("*")]).context("a folder's path holds a colon")
 }

@@ -405,14 +405,14 @@ fn expected_file(workspace: &Workspace, setup: Setup) -> PathBuf {
         .join(format!("passes-on-{}{}.txt", MEASURE.name(), setup.suffix()))
 }
 
-/// Returns the caller's `PATH`, with the folder that holds the `java` substitute prepended.
+/// Returns the caller's `PATH`, prefixed with the folder that holds the stand-in for the `java` command.
 fn path_with(source: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let folders = std::iter::once(source.to_path_buf()).chain(std::env::split_paths(&path));
     std::env::join_paths(folders).context("a folder of the search path holds a colon")
 }
 
-/// Returns the path of the real `java`, which the substitute shadows.
+/// Returns the path of the real `java` command, which the stand-in hides on the tests' `PATH`.
 fn java_program() -> Result<PathBuf> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join("java"));

@@ -31,7 +31,7 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Number of connections to open. The alert for too many connections fires above 50.
 const CONNECTIONS: usize = 55;
-/// Exit code that `promtool` returns when it can parse the metrics page but objects to metric names.
+/// Exit code of `promtool` when it can parse the metrics page but has warnings about metric names.
 const COMPLAINTS: i32 = 3;
 
 /// Runs all checks, as a step of `cargo xtask test`.
@@ -115,7 +115,7 @@ fn setup(first_port: u16) -> Setup {
     }
 }
 
-/// Creates and reads a node, so that the server reports metrics for this top-level node.
+/// Creates and reads a top-level node, so that the server reports per-namespace metrics for it.
 fn use_server(address: SocketAddr, path: &str) -> Result<()> {
     let mut session = Session::open(address, 10_000)?;
     session.must(&Op::create(path, b"data"))?;

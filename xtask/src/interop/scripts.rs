@@ -1,5 +1,5 @@
 //! Runs the scripts in `bin` as container images and operators would, and compares their behavior with Java ZooKeeper's
-//! scripts. The test sequences are in `interop/scripts`.
+//! scripts. Each test sequence is a shell script in `interop/scripts`.
 
 mod beside_java;
 
@@ -16,11 +16,11 @@ use zebu_testkit::ports;
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
-/// Time limit for a test sequence. Each sequence starts and stops up to three servers.
+/// Time limit for a test script. Each script starts and stops up to three servers.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
-/// How long a sequence may take to exit after SIGTERM before it is killed.
+/// How long a test script may take to exit after SIGTERM before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(5);
-/// Number of consecutive ports that each sequence may use.
+/// Number of consecutive ports that each test script may use.
 const PORTS: u16 = 20;
 /// Environment variables that affect the scripts' behavior. This step unsets them.
 const VARIABLES: [&str; 21] = [
@@ -47,7 +47,7 @@ const VARIABLES: [&str; 21] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Runs the suite as a step of `cargo xtask test`. Each sequence counts as one check, as does each comparison with
+/// Runs the suite as a step of `cargo xtask test`. Each test script counts as one check, as does each comparison with
 /// Java's scripts.
 ///
 /// # Errors
@@ -115,7 +115,7 @@ fn run_sequence(sequence: &Path, here: &Path) -> Result<Tally> {
     command.env("PORT", ports::free_ports(PORTS)?.to_string());
     let mut process = Process::spawn(&name(sequence), &mut command, &dir.path().join("sequence.log"))?;
     let status = process.wait(DONE_WITHIN).inspect_err(|_| {
-        // SIGTERM makes the sequence kill its servers. Ignore errors here, because the timeout is already being
+        // SIGTERM makes the test script kill its servers. Ignore errors here, because the timeout is already being
         // reported.
         let _ = process.stop(STOP_WITHIN);
     })?;

@@ -160,7 +160,7 @@ fn start(
     Ok((server, ports::loopback(secure)))
 }
 
-/// Runs every program of every round at the same time, because they spend most of their time waiting.
+/// Runs all client programs for all sets of credentials at once, because they spend most of their time waiting.
 fn check_all(rounds: &[Round], programs: &[Program], server: &Server, secure: SocketAddr) -> Vec<(String, Result<()>)> {
     thread::scope(|scope| {
         let mut running = Vec::new();

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use crate::context::{Context, Tally};
 use zebu_testkit::server::Product;
 
-/// Maximum number of failed tests to retry. Any more failures than this cannot be blamed on timing.
+/// Failed tests are retried only if there are at most this many. More failures cannot be blamed on timing.
 const SECOND_ATTEMPTS_MAX: usize = 20;
 
 /// Result of one test.

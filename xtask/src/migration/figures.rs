@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zebu_testkit::history::Record;
 
-/// One step of a migration: a server is stopped and restarted, possibly as another program.
+/// One step of a migration: a server is stopped and restarted, possibly switching between Java and zebu.
 #[derive(Clone, Debug)]
 pub(super) struct Step {
     /// Description of the step.

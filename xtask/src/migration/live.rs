@@ -27,7 +27,7 @@ use zebu_testkit::server::Product;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
-/// Eight clients. Six keep their sessions and are the only ones measured; two keep opening and closing sessions.
+/// Eight clients. Six keep their sessions, and only they are measured; two repeatedly open and close sessions.
 const CLIENTS: [Habits; STEADY + 2] = [KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, ENDS, ENDS];
 const STEADY: usize = 6;
 const KEEPS: Habits = Habits {
@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The baseline is the write outage from the first leader shutdown, when the ensemble was still all Java. No step
-    // may exceed it by more than 500 ms.
+    // The baseline is how long writes were interrupted when the first leader was stopped, while all servers were still
+    // Java. No step may exceed it by more than 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -52,7 +52,7 @@ pub(super) struct Case {
     pub(super) masters: bool,
     /// Whether killed followers also lose their data. They must then fetch a full snapshot while writes continue.
     pub(super) wiped: bool,
-    /// Whether the test begins with unusual requests that no client library would send.
+    /// Whether the test begins with unusual or invalid requests that no client library would send.
     pub(super) strangers: bool,
     /// Whether sessions are local until they create an ephemeral node.
     pub(super) local_sessions: bool,
@@ -261,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // When followers are wiped, the leader must run a different program than they do. That is true only of the
-            // initial leader, so keep it alive.
+            // Cases that wipe followers test snapshot transfer between zebu and Java. Only the initial leader runs a
+            // different program than its followers, so do not kill it in those cases.
             if !self.wiped {
                 victims.push(leader);
             }

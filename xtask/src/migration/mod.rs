@@ -112,7 +112,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
     Ok(tally)
 }
 
-/// The step `migration`: two mixed ensembles in which each server is killed once.
+/// The `migration` step: tests two mixed zebu/Java ensembles, killing each server once.
 ///
 /// # Errors
 /// When the program that loads data directories cannot be built.
@@ -135,7 +135,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     run_cases(context, &cases)
 }
 
-/// The step `mixed`: sends requests that no client library would send to ensembles led by zebu or Java. Also tests zebu
+/// The `mixed` step: sends requests that no client library would send to ensembles led by zebu or Java. Also tests zebu
 /// observers connected to Java followers, and vice versa.
 ///
 /// # Errors
@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // The step `migration` already kills the members of this ensemble, so they are not killed here.
+        // The `migration` step already kills the members of this ensemble, so they are not killed here.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),
@@ -164,9 +164,9 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
     run_cases(context, &cases)
 }
 
-/// The step `secure-ensembles`: mixed ensembles with TLS and SASL between the members. Some have a zebu leader and some
-/// a Java leader, and each server is killed once. Another ensemble changes from no authentication to required SASL
-/// while it serves clients.
+/// The `secure-ensembles` step: tests mixed ensembles with TLS and SASL between the members. Some have a zebu leader
+/// and some a Java leader, and each server is killed once. Another ensemble switches from no authentication to
+/// mandatory SASL while serving clients.
 ///
 /// # Errors
 /// See [`step`].
@@ -202,7 +202,7 @@ fn run_cases(context: &Context, cases: &[matrix::Case]) -> Result<Tally> {
     Ok(run_parts(context, &parts(context, &loader, cases)))
 }
 
-/// A part of a step: its name, and the function that runs it in a folder and returns the faults found.
+/// A test case: its name, and a function that runs it in a folder and returns the faults found.
 type Part<'a> = (String, Box<dyn Fn(&Path) -> Result<Vec<String>> + Sync + 'a>);
 
 fn parts<'a>(context: &'a Context, loader: &'a Loader, cases: &'a [matrix::Case]) -> Vec<Part<'a>> {
@@ -211,7 +211,7 @@ fn parts<'a>(context: &'a Context, loader: &'a Loader, cases: &'a [matrix::Case]
     cases.iter().map(part).collect()
 }
 
-/// Runs the parts of a step. If the machine has enough processors, several parts run at the same time.
+/// Runs a step's test cases, several at a time if the machine has enough processors.
 fn run_parts(context: &Context, parts: &[Part<'_>]) -> Tally {
     /// Number of processors kept busy by one ensemble and its clients.
     const PROCESSORS: usize = 2;

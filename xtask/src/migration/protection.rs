@@ -40,7 +40,7 @@ pub(super) enum Sasl {
     No,
     /// With a password (DIGEST-MD5).
     Password,
-    /// With Kerberos. Each member has its own address and principal.
+    /// Kerberos authentication. Each member has its own address and principal.
     Kerberos,
 }
 
@@ -99,8 +99,8 @@ pub(super) const SASL_STEPS: [&str; 3] = [
 /// # Errors
 /// When the file cannot be written.
 pub(super) fn add_users(setup: &mut Setup, dir: &Path) -> Result<()> {
-    // Java servers accept password authentication between servers only with this setting. With TLS, the setting also
-    // makes them check host names.
+    // Java servers accept password authentication between servers only if FIPS mode is off. With TLS, turning it off
+    // also makes them check host names.
     setup.lines.push("fips-mode=false".to_owned());
     let file = write(dir, "jaas.conf", JAAS)?;
     let properties = &mut setup.java.properties;

@@ -115,7 +115,7 @@ impl Course<'_> {
             let data = course.ensemble.members()[LEARNER].data().join("version-2");
             fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))
         })?;
-        // Synchronize the learner again, now with leaders that have loaded the whole history from their own disks.
+        // Synchronize the learner again after restarting the others, so that the leader's history comes from disk.
         self.learn_after(Way::Diff, &[0, 1], |course| {
             for index in [LEARNER, 0, 1] {
                 course.ensemble.member(index).kill()?;
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Tests one synchronization method. `happen` stops the learner and sets up the situation that calls for this
-    /// method. Writes are then sent through the members in `others`. Finally, the learner is restarted and must be
-    /// synchronized by the method `way`.
+    /// Tests one synchronization method. The `happen` callback stops the learner and sets up a situation that calls for
+    /// this method. Writes are then sent through the members in `others`. Finally, the learner is restarted and must be
+    /// synchronized by the method given in `way`.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -269,7 +269,7 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Zebu's log lines are identified by their unique combination of fields.
+        // Recognize zebu's log lines by their fields; each message of interest has a unique combination.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
             let trunc = has(&["WARN", " to=0x"]);

@@ -16,7 +16,7 @@ use zebu_testkit::workspace::Workspace;
 use crate::tree::{self, Package};
 use crate::{expect_none, modules};
 
-/// The crates that must not perform I/O. Names of crates that do not exist are ignored.
+/// The "pure" crates, which must not perform I/O. Names of crates that do not exist are ignored.
 const PURE: [&str; 5] = ["zebu-proto", "zebu-tree", "zebu-zab", "zebu-node", "zebu-member"];
 
 fn pure_packages() -> Vec<Package> {
@@ -82,8 +82,7 @@ fn dependencies_of_pure_crates_are_declared_without_std() {
     expect_none(&findings);
 }
 
-/// Builds the pure crates for the current machine without their default features, and checks everything that was
-/// compiled.
+/// Builds the I/O-free crates for this machine without default features, and checks everything that was compiled.
 #[test]
 fn pure_crates_build_without_default_features_and_without_std_below_them() {
     let mut findings = Vec::new();

@@ -84,7 +84,7 @@ fn nothing_is_left_unfinished_or_ignored() {
 fn text_files_end_with_one_newline_and_have_unix_line_ends() {
     let mut findings = Vec::new();
     for file in tree::files() {
-        // Skip files that hold recorded bytes. They may happen to look like text, but must not be changed.
+        // Skip test data and fuzz corpora. These files may happen to look like text, but must not be changed.
         let recorded = file
             .components()
             .any(|part| part.as_os_str() == "testdata" || part.as_os_str() == "corpus");

@@ -331,8 +331,8 @@ fn transactions_that_left_memory_reach_an_observer_from_the_log() {
     assert_eq!(follower.taken(), vec![new_leader()]);
 }
 
-/// An observer that is ahead waits until the follower learns that the extra transactions are committed. A Java follower
-/// instead makes the observer truncate committed transactions.
+/// An observer that is ahead of its follower waits until the follower learns that the extra transactions are committed.
+/// A Java follower instead makes the observer truncate committed transactions.
 #[test]
 fn an_observer_that_is_ahead_waits_for_the_follower() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);

@@ -25,7 +25,7 @@ impl Peer {
         self.own.current_epoch = self.own.current_epoch.max(last_zxid.epoch());
         self.role = Role::Looking(history);
         self.forget_unlogged(last_zxid, out);
-        // A server that may have lost data never leads, even if the previous leader named it.
+        // A server that may have lost data never leads, even if the previous leader named it as successor.
         if let Some(leader) = self.named.take()
             && (leader != self.config.sid || !self.is_untrusted)
         {
@@ -43,7 +43,7 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server defers to any other candidate with the same history, for example because its disk is
+    /// Sets whether this server lets any other candidate with the same history win, for example because its own disk is
     /// nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;

@@ -108,8 +108,8 @@ fn an_elected_server_looks_again_when_no_quorum_can_come() {
     assert!(settles(&mut peer, 2, &says(PeerState::Looking, 2, 3)));
 }
 
-/// Found by the simulator: the server waited until `initLimit` had passed, although the others had agreed on a better
-/// leader.
+/// Found by the simulator: an elected server waited for followers until `initLimit` had passed, although the other
+/// voters had agreed on a better leader.
 #[test]
 fn an_elected_server_looks_again_when_voters_prefer_another() {
     let mut peer = elected();
@@ -291,7 +291,8 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// The history ends with a proposal from the leader's own epoch, which is logged only after that epoch has been saved.
+/// The leader's history ends with a proposal from the leader's own epoch. The learner logs that proposal only after
+/// saving the epoch, so its history is still incomplete when the epoch is saved.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {

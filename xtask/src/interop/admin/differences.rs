@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-/// A known difference: the request, the line in the response, and the reason. In the request and the line, `*` matches
-/// any string.
+/// A known difference: the request, the response line that differs, and the reason. The first two are patterns in which
+/// `*` matches any string.
 type Difference = (&'static str, &'static str, &'static str);
 
 const DIFFERENCES: &[Difference] = &[
@@ -65,7 +65,7 @@ const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without 
 pub(super) struct Known(BTreeSet<usize>);
 
 impl Known {
-    /// Returns whether a known difference explains why only one product's response to the request contains this line.
+    /// Returns whether a known difference explains why this response line comes from only one of the two servers.
     pub(super) fn allows(&mut self, request: &str, line: &str) -> bool {
         let found = DIFFERENCES
             .iter()

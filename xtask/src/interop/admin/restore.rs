@@ -100,7 +100,7 @@ pub(super) fn run(context: &Context) -> Result<Tally> {
     })
 }
 
-/// Creates nodes of every kind, a quota, and enough nodes for several transactions.
+/// Creates nodes of every kind, a quota, and enough nodes that restoring them takes several transactions.
 fn fill(session: &mut Session) -> Result<()> {
     let reader = vec![Acl::new(1, "world", "anyone"), Acl::new(31, "digest", "ann:hash")];
     let mut ops = vec![
@@ -132,7 +132,7 @@ fn fill(session: &mut Session) -> Result<()> {
     all(session, &ops)
 }
 
-/// Changes the tree in every way that the restore must undo.
+/// Makes every kind of change to the tree. The restore must undo them all.
 fn change(session: &mut Session) -> Result<()> {
     let mut ops = vec![
         Op::set("/written", "other", -1),

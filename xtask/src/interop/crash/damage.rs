@@ -184,8 +184,8 @@ fn suffer(context: &Context, case: &Case, seed: u64, index: usize) -> Result<Str
     life.damage(case.harm, case.expected)
 }
 
-/// Returns the files in `folder` whose names start with `prefix`, oldest first. Files that a killed server was still
-/// writing have other names.
+/// Returns the files in `folder` whose names start with `prefix`, oldest first. Temporary files that a killed server
+/// left unfinished do not start with `prefix`, so they are not included.
 pub(super) fn files(folder: &Path, prefix: &str) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Returns the fullest log file that has an older file before it and two newer ones after it. A server that is killed
-/// early leaves a file with hardly any transactions, and the newest file may have none.
+/// Returns the log file with the most data, excluding the oldest file and the two newest. Size matters because a server
+/// killed early leaves a file with hardly any transactions, and the newest file may have none.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());
@@ -215,8 +215,8 @@ fn middle(folder: &Path) -> Result<PathBuf> {
     fullest.context("no log file between the others")
 }
 
-/// Returns the name of the log file after `log`. The server names that file in its error message if preceding
-/// transactions are missing.
+/// Returns the name of the log file that follows `log`. If transactions are missing just before that file, the server's
+/// error message names it.
 fn behind(folder: &Path, log: &Path) -> Result<String> {
     let next = files(folder, "log.")?
         .into_iter()

@@ -20,7 +20,7 @@ const SETUP: Setup = Setup {
     name: "failing disk",
     lines: &["snapCount=300", "preAllocSize=16", "txnLogSizeLimitInKb=64"],
     value_bytes_max: 300,
-    // Store logs and snapshots in different folders, so that a fault can apply to only one of them.
+    // Store logs and snapshots in different folders, so that a fault can target one without affecting the other.
     separate_log: true,
 };
 
@@ -140,8 +140,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of snapshots fails",
         when: When::Serving,
-        // The snapshot folder also contains `zebu.expected-log`, which belongs to the log. The exit code is 11 if the
-        // fault hits that file, and 10 if it hits a snapshot.
+        // The snapshot folder also holds `zebu.expected-log`, and errors on that file count as log errors. So the exit
+        // code is 11 if the fault hits that file, and 10 if it hits a snapshot.
         faults: "sync:/data/version-2$:4:once:EIO",
         file_bytes: 0,
         codes: &[10, 11],

@@ -27,7 +27,7 @@ use super::damage::{self, Expected};
 /// expire.
 const CLIENTS: [Habits; KEEPS + 3] = [BUSY, BUSY, BUSY, BUSY, BUSY, ENDS, ENDS, ENDS];
 const KEEPS: usize = 5;
-/// The session timeout is much longer than a round, so these sessions never expire.
+/// A client that keeps its session. The timeout far exceeds one kill-and-restart round, so it never expires.
 const BUSY: Habits = Habits {
     session_ms: 30_000,
     lives_ms: 30_000,
@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Number of acknowledged writes after the damaged one. Must exceed the number of transactions that the restarted
-/// server spends on creating and ending sessions. Otherwise the server would catch up with the last zxid its clients
-/// saw, and would not reject them.
+/// Number of acknowledged writes that must follow the damaged one. Must exceed the number of transactions that the
+/// restarted server uses to create and close sessions. Otherwise its zxid would catch up with the last one its clients
+/// saw, and it would not reject them.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -300,7 +300,7 @@ impl Life {
         let said = match expected {
             Expected::Serve(words) => {
                 self.start()?;
-                // A server can answer its first client before it has logged that it serves clients.
+                // Wait for the log line, because a server can answer its first client before writing that line.
                 let process = self.server.as_mut().context("no server runs")?.process();
                 let log = process.log().to_owned();
                 let said = || {
@@ -438,9 +438,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Kills servers under load until the newest log file contains an acknowledged write suitable for damaging. The
-    /// write must not be the last in the file, or the damage would look like a torn write. Nor may it be the first, or
-    /// the file would look empty.
+    /// Repeatedly kills the server under load until the newest log file holds an acknowledged write that is suitable to
+    /// damage. The write must not be the last in the file, or the damage would look like a torn write. Nor may it be
+    /// the first, or the file would look empty.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

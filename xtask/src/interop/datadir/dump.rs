@@ -162,8 +162,8 @@ impl Loader {
         Ok(Self { classes })
     }
 
-    /// Dumps data directories. Each contains a `data` folder and possibly a `log` folder. The dump program works on
-    /// copies.
+    /// Dumps the given data directories, each of which contains a `data` folder and possibly a `log` folder. The dump
+    /// program works on copies, so the originals stay unchanged.
     pub(crate) fn dump(
         &self,
         context: &Context,

@@ -38,8 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) enum Lists {
     /// A new ACL each time.
     New,
-    /// An ACL already used by other nodes. A Java snapshot stores the ACL table before the nodes, and the server keeps
-    /// serving clients in between. If a node gets a new ACL in that window, no Java server can load the snapshot.
+    /// An ACL already used by other nodes. A Java server writes the ACL table to a snapshot before the nodes, while
+    /// still serving clients. If a node gets a new ACL in between, no Java server can load the snapshot.
     Known,
 }
 
@@ -327,8 +327,8 @@ fn transactions(session: &mut Session, root: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sets a quota and creates nodes that count towards it. The server updates the usage node directly, without a
-/// transaction.
+/// Sets a quota and creates nodes that count towards it. The server updates the node that tracks quota usage directly,
+/// without a transaction.
 fn quota(session: &mut Session, root: &str) -> Result<()> {
     let counted = format!("{root}/quota");
     session.must(&Op::create(&counted, "counted"))?;

@@ -11,7 +11,7 @@ use zebu_testkit::java::JavaVersion;
 /// A line that only one side printed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Difference {
-    /// Only the Java server's output contains this line.
+    /// A line that appears only in the output for the Java server.
     Java(String),
     /// Only zebu's output contains this line.
     Zebu(String),

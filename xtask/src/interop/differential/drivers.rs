@@ -21,7 +21,7 @@ use zebu_testkit::workspace::Workspace;
 const DRIVER_WITHIN: Duration = Duration::from_secs(300);
 /// How often to check whether a driver has exited.
 const POLL: Duration = Duration::from_millis(20);
-/// A profile's default tick time, in milliseconds.
+/// Tick length in milliseconds, unless the server configuration (profile) sets another.
 const TICK_MS: u32 = 500;
 
 /// Name of the scenario that reports a failure of the driver itself.
@@ -38,7 +38,7 @@ pub(super) struct Driver {
     program: Vec<OsString>,
     /// The server configurations that the driver needs, named after their files in `interop/drivers/profiles`.
     profiles: &'static [&'static str],
-    /// Whether the driver expects the profile's name after the address.
+    /// Whether the driver takes the server configuration's name as an argument after the address.
     takes_profile: bool,
 }
 
@@ -141,7 +141,7 @@ impl Driver {
         self.profiles
     }
 
-    /// Starts a fresh server with the given profile, runs the driver against it, and returns the driver's output.
+    /// Runs the driver against a fresh server with the named configuration, and returns the driver's output.
     ///
     /// If the driver fails, the failure is reported as an extra scenario, and the scenarios before it still count.
     ///
@@ -193,8 +193,8 @@ fn run_to_end(command: &mut Command, output: &Path, errors: &Path) -> Result<Opt
     }
 }
 
-/// Returns a profile's server configuration: `zoo.cfg` lines from `NAME.cfg`, and system properties from `NAME.flags`
-/// if that file exists.
+/// Loads the server configuration named `profile`: `zoo.cfg` lines from `NAME.cfg`, and system properties from
+/// `NAME.flags` if that file exists.
 fn server_config(workspace: &Workspace, profile: &str) -> Result<ServerConfig> {
     let folder = workspace.interop_source("drivers").join("profiles");
     let lines = read(&folder.join(format!("{profile}.cfg")))?.context("the profile has no file")?;

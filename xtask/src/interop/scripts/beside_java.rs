@@ -48,8 +48,8 @@ const CALLS: &[Call] = &[
     ("zkServer.sh", "status CFG", ""),
 ];
 
-/// Configurations in which `status` must find the client port. Each consists of the `zoo.cfg` lines after `dataDir`,
-/// the dynamic file, and `myid`. `DIR` is replaced with the directory containing these files.
+/// Configurations in which `zkServer.sh status` must find the client port. Each holds the `zoo.cfg` lines after
+/// `dataDir`, the dynamic configuration file, and `myid`. `DIR` is replaced with the directory of these files.
 const PLACES: &[(&str, &str, &str)] = &[
     ("server.1=localhost:1:2;PORT", "", "1"),
     ("server.1=localhost:1:2:participant;[::1]:PORT", "", "1"),

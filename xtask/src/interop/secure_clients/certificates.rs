@@ -10,8 +10,8 @@ use crate::context::Context;
 
 /// Days until the certificates expire.
 const DAYS: &str = "2";
-/// Part of the distinguished name that all certificates share. Its special characters reveal whether a server formats
-/// names as Java does.
+/// The portion of the distinguished name that is the same in all certificates. Its special characters reveal whether a
+/// server formats names as Java does.
 const ORGANIZATION: &str = "/L=München/O=Acme, Inc.";
 
 /// A certificate authority and the certificates that it has issued. Its files are `ca.pem`, and `NAME.pem`, `NAME.key`

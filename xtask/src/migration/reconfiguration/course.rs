@@ -83,8 +83,8 @@ pub(super) struct Course<'a> {
 }
 
 impl<'a> Course<'a> {
-    /// Prepares the membership changes for an ensemble that has not been started yet. Members that join later are kept
-    /// out of `ensemble` until their turn.
+    /// Prepares the membership changes for an ensemble that has not been started yet. Members that join later are
+    /// removed from `ensemble` until it is time for them to join.
     pub(super) fn new(context: &'a Context, case: &Case, mut ensemble: Ensemble, seed: u64) -> Self {
         let later: Vec<u8> = ensemble.members()[FOUNDERS..].iter().map(Member::sid).collect();
         let waiting = later.into_iter().filter_map(|sid| ensemble.take(sid)).collect();
@@ -404,7 +404,7 @@ impl<'a> Course<'a> {
     }
 
     /// Removes `leavers` from the ensemble through a client connected to one of them. Stops the removed servers once
-    /// the load has made further progress.
+    /// the clients have completed more requests.
     fn leave(&mut self, mut leavers: Vec<Member>, progress: &Progress<'_>, op: &Op) -> Result<()> {
         let entries = self.entries(|_| false);
         let changed = self.change(op, &entries, &mut leavers);
@@ -414,8 +414,8 @@ impl<'a> Course<'a> {
             progress.informed(version)?;
             progress.more(REQUESTS)?;
             for member in &mut leavers {
-                // A member killed after storing the new list refuses to restart, because it no longer belongs to the
-                // ensemble.
+                // A removed member that was killed after storing the new server list refuses to restart, because it is
+                // not in that list.
                 if self.crashes && !member.poll_running()? {
                     continue;
                 }

@@ -121,7 +121,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
     Ok(tally)
 }
 
-/// The step `reconfiguration`. Tests zebu alone, and together with two Java releases.
+/// The `reconfiguration` step: tests a zebu-only ensemble, and zebu together with two Java releases.
 ///
 /// # Errors
 /// When the program that loads data directories cannot be built.
@@ -182,8 +182,8 @@ impl Case {
 fn setup() -> Setup {
     let mut setup = super::matrix::setup(false);
     setup.founders = Some(FOUNDERS);
-    // Use a high `syncLimit`. These tests do not need to detect silent servers, and a temporarily stalled disk must not
-    // cost a server its connection.
+    // Use a high `syncLimit`. These tests do not need to detect unresponsive servers, and a server must not be
+    // disconnected just because its disk stalls for a while.
     setup.sync_limit_ticks = 40;
     let digest = (
         "zookeeper.DigestAuthenticationProvider.superDigest".to_owned(),
