@@ -19,7 +19,8 @@ pub struct Rope {
     chunk_bytes: usize,
     /// Bytes in the shared chunks.
     shared_bytes: usize,
-    /// Number of chunks removed from the front so far. Adding this to a chunk's index gives a stable position.
+    /// Number of chunks removed from the front so far. Adding this to a chunk's index gives a number that does not
+    /// change as earlier chunks are removed.
     taken: usize,
 }
 
@@ -28,7 +29,7 @@ pub struct Rope {
 pub struct Mark {
     /// Number of chunks before the marked position, including those already removed from the front of the rope.
     chunks: usize,
-    /// Number of bytes between the last preceding chunk and the marked position.
+    /// Byte offset of the marked position from the end of those chunks.
     tail: usize,
 }
 
@@ -38,8 +39,8 @@ pub enum Chunk {
     Owned(Vec<u8>),
     /// A node's data.
     Shared(Value),
-    /// A value that is not part of the tree, such as a portion of a long child list. Its bytes count as copied, even if
-    /// several replies share them.
+    /// A value that is not part of the tree, such as a piece of a long child list. Its bytes are included in the count
+    /// of copied bytes, even if several replies share them.
     Counted(Value),
 }
 
@@ -103,8 +104,8 @@ impl Rope {
             end_frame(&mut self.tail, start);
             return;
         }
-        // The payload contains a shared value, so the tail was split. The frame's length field is now in the chunk made
-        // from the first part of the tail.
+        // The payload contains a shared value, so the bytes written before that value were moved from `tail` into a
+        // chunk. The frame's length field is now in that chunk.
         let len = i32::try_from(self.len() - len_before - 4).unwrap_or(i32::MAX);
         if let Some(Chunk::Owned(bytes)) = self.chunks.get_mut(chunk - self.taken) {
             bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
@@ -185,8 +186,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Make the oldest removed chunk the tail again, because it starts with the bytes that were written before
-            // the mark.
+            // Turn each removed chunk back into `tail`. The one removed last starts with the bytes that were written
+            // before `mark`.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

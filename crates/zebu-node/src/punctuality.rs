@@ -1,5 +1,5 @@
-//! Prevents spurious timeouts after this process has been paused. Clients and other servers then appear to have gone
-//! silent, even though their messages are waiting in the sockets.
+//! Prevents spurious timeouts after this process has been paused. After a pause, clients and other servers appear to
+//! have gone silent, even though their messages are waiting in the sockets.
 
 use zebu_proto::Millis;
 
@@ -14,8 +14,8 @@ pub struct Punctuality {
 }
 
 impl Punctuality {
-    /// Starts checking the timeouts that were due at `due`. If the check is late by `late_ms` or more, the process was
-    /// probably paused, so this postpones the check briefly and returns `false`.
+    /// Returns whether the timeouts that were due at `due` may be checked now. If the check is late by `late_ms` or
+    /// more, the process was probably paused, so this postpones the check briefly and returns `false`.
     pub fn try_begin_check(&mut self, due: Millis, now: Millis, late_ms: u64) -> bool {
         match self.catches_up_until {
             Some(until) if now < until => false,

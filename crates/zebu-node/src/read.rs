@@ -28,7 +28,7 @@ pub struct Replica {
 
 /// Gives readers access to the watches.
 pub trait WatchAccess<C> {
-    /// Locks the table, blocking until it is available.
+    /// Locks the watch table, blocking until it is available.
     fn lock(&self) -> impl DerefMut<Target = WatchTable<C>>;
 }
 
@@ -53,13 +53,13 @@ pub enum After {
 }
 
 /// Maximum number of bytes copied into a multiRead reply, as a multiple of the maximum frame length. Without a limit, a
-/// small request could list the same large node many times. The longest element is exempt, because a separate
-/// getChildren request for that node would succeed. Java ZooKeeper answers every request until it runs out of memory,
-/// although by default its own clients reject replies above the maximum frame length.
+/// small request could name the same large node many times. The longest result does not count towards the limit,
+/// because the client could get it with a separate getChildren request anyway. Java ZooKeeper has no limit and can run
+/// out of memory, although by default its own clients reject replies above the maximum frame length.
 const MULTI_READ_FACTOR: usize = 4;
 
-/// Maximum length of a multiRead reply. This is well below the maximum frame length (`i32::MAX`), to leave room for the
-/// last element.
+/// Maximum length of a multiRead reply. This is well below the most that a frame's length prefix can express
+/// (`i32::MAX`), because the limit is only checked after each result has been appended.
 const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
 /// Maximum number of watches re-registered per call. Writers are blocked during the call, but this many watches take
@@ -138,8 +138,8 @@ impl Replica {
         &self.tree
     }
 
-    /// Returns a mutable reference to the tree, for starting and ending snapshot captures. To apply transactions, use
-    /// [`Node::commit`](crate::Node::commit) instead.
+    /// Returns a mutable reference to the tree, for beginning and ending a capture (a point-in-time view used to write
+    /// a snapshot). To apply transactions, use [`Node::commit`](crate::Node::commit) instead.
     pub const fn tree_mut(&mut self) -> &mut Tree {
         &mut self.tree
     }
@@ -209,8 +209,8 @@ impl Replica {
         node.children().try_fold(0, |bytes, name| add(bytes, 4 + name.len()))
     }
 
-    /// If the request lists a node's children and there are too many to read in one call, returns that node. Pass such
-    /// requests to [`Replica::read_long_list`].
+    /// If the request lists a node's children and there are too many to read in one call, returns that node's path.
+    /// Pass such requests to [`Replica::read_long_list`].
     #[must_use]
     pub fn long_list(&self, op: i32, body: &[u8]) -> Option<String> {
         let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::GetChildren | OpCode::GetChildren2))?;
@@ -223,10 +223,10 @@ impl Replica {
         (node.children_count() > LONG_LIST).then(|| path.into_owned())
     }
 
-    /// Like [`Replica::read`], but reads a long list of children in parts. Use it when [`Replica::long_list`] returns a
-    /// node. Each call reads one part and returns whether the request has been answered; until then, nothing is sent
-    /// and no watch is registered. Call again with the same `listing`, releasing the replica between calls so that
-    /// writers can proceed.
+    /// Like [`Replica::read`], but reads a long list of children over several calls. Use it when [`Replica::long_list`]
+    /// returns a path. Each call adds more names to `listing` and returns whether the request has been answered; until
+    /// then, nothing is sent and no watch is registered. Call again with the same `listing`, releasing the replica
+    /// between calls so that writers can proceed.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the list")]
     pub fn read_long_list<C: Connection>(
         &self,
@@ -433,8 +433,8 @@ impl Replica {
         Ok((acl, node))
     }
 
-    /// Appends the results of a multiRead. Returns `false` if more than `copied_max` bytes would be copied, not counting
-    /// the longest element. The order of the elements makes no difference.
+    /// Appends the results of a multiRead. Returns `false` if more than `copied_max` bytes would be copied, not
+    /// counting the longest result. Whether the limit is exceeded does not depend on the order of the elements.
     fn multi_read<C>(
         &self,
         reader: &Reader<'_, C>,

@@ -132,7 +132,7 @@ impl SessionTracker {
         handle
     }
 
-    /// Starts tracking a session that another tracker has released.
+    /// Starts tracking a session that has been removed from another tracker.
     pub(crate) fn adopt(&mut self, handle: Arc<SessionHandle>) {
         let bucket = self.bucket(handle.deadline());
         let session = handle.id();
@@ -152,8 +152,8 @@ impl SessionTracker {
         let handle = self.handle(session).filter(|handle| !handle.is_closing())?.clone();
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
-        // A shorter timeout may require an earlier bucket. A longer timeout needs no change now: the session moves to a
-        // later bucket when its current one expires.
+        // If the timeout is shorter, the session may have to move to an earlier expiry bucket. A longer timeout needs
+        // no change now: the session moves to a later bucket when its current one expires.
         self.move_to(session, self.bucket(handle.deadline()));
         Some(handle)
     }
@@ -277,7 +277,8 @@ impl SessionTracker {
     }
 }
 
-/// Returns the end of the bucket that contains a deadline. Deadlines are checked every `interval_ms`.
+/// Returns the end of the expiry bucket that contains a deadline. Each bucket is `interval_ms` long, and its deadlines
+/// are checked when it ends.
 #[must_use]
 pub const fn bucket_end(deadline: Millis, interval_ms: u64) -> Millis {
     Millis((deadline.0 / interval_ms + 1).saturating_mul(interval_ms))

@@ -57,7 +57,8 @@ const PERSISTENT: Modes = WatchMode::Persistent.bit();
 const RECURSIVE: Modes = WatchMode::Recursive.bit();
 const ALL: Modes = STANDARD | PERSISTENT | RECURSIVE;
 
-/// Each path's three watch lists. They are kept separate so that an event only scans the watches it can trigger.
+/// Selects one of the three watch lists that each path has. The lists are kept separate so that an event only scans the
+/// watches it can trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
     /// Non-recursive data watches.
@@ -211,7 +212,7 @@ impl Fired {
     }
 }
 
-/// Memory that a table no longer needs after [`WatchTable::sweep`].
+/// Collects the memory that [`WatchTable::sweep`] releases, so that it can be freed after the table is unlocked.
 pub struct Swept<C> {
     /// Maximum number of watches removed per call to [`WatchTable::sweep`].
     count: usize,
@@ -264,7 +265,7 @@ impl<C> Swept<C> {
     }
 }
 
-/// A position in [`WatchTable::walk`]. The default is the start.
+/// The position at which [`WatchTable::walk`] resumes its scan. The default value is the start of the table.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WatchCursor(u32);
 
@@ -610,7 +611,7 @@ impl<C: Connection> WatchTable<C> {
             self.fire_child_watches(event.path, &mut notified);
             self.notify(&event, zxid, &notified, &[], settings, outputs);
         }
-        // Events with 100,000 recipients are rare, so free most of the buffer after such an event.
+        // Events with 100,000 recipients are rare, so shrink the recipient buffer again after such an event.
         notified.clear();
         notified.shrink_to(NOTIFIED_KEPT_MAX);
         self.notified = notified;

@@ -166,7 +166,7 @@ impl CreateMode {
         self as i32
     }
 
-    /// Whether the node is sequential: the server appends a counter, taken from the parent, to the name.
+    /// Whether the node is sequential, meaning that the server appends the value of the parent's counter to its name.
     #[must_use]
     pub const fn is_sequential(self) -> bool {
         matches!(

@@ -39,7 +39,7 @@ fn is_plain(path: &[u8]) -> bool {
     if len <= WORD {
         return !are_odd(path, &path[1..]);
     }
-    // The last word is aligned with the end of the path, so it may overlap the previous word.
+    // Check `WORD` bytes at a time. The last block ends at the end of the path, so it may overlap the previous one.
     let starts = (0..len - 1 - WORD).step_by(WORD).chain([len - 1 - WORD]);
     let mut words = starts.map(|at| (&path[at..at + WORD], &path[at + 1..at + 1 + WORD]));
     !words.any(|(before, bytes)| are_odd(before, bytes))
@@ -71,8 +71,8 @@ pub fn event_parent(path: &str) -> &str {
     }
 }
 
-/// Splits a path into its components. Accepts every path that a lookup accepts. Returns `None` if no node can have this
-/// path.
+/// Splits a path into its components, without fully validating it, as node lookups do. Returns `None` if the path is
+/// not empty and does not begin with a slash.
 ///
 /// The empty string and `/` denote the root.
 pub fn components(path: &str) -> Option<core::str::Split<'_, char>> {

@@ -6,7 +6,7 @@
 //! | sessions | int count; (long id, int timeout in ms)* |
 //! | ACL table | int count; (long key, vector of ACL)* |
 //! | nodes | ([`NodeRecord`])*, parents before children, root first with path `""`; then the string `/` |
-//! | seal | long Adler-32 of everything before, string `/` |
+//! | seal (checksum) | long Adler-32 of all preceding bytes, then the string `/` |
 //! | digest, seal | since 3.6: long zxid, int version, long digest |
 //! | last zxid, seal | since 3.9: long |
 

@@ -95,7 +95,8 @@ pub struct StatPersisted {
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of children ever created. Clients see `2 * cversion - children` instead.
+    /// Number of children ever created. Clients instead see the number of creations plus deletions, computed as `2 *
+    /// cversion - children`.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,

@@ -50,8 +50,8 @@ pub struct TreeSink {
 enum State {
     /// The tree reflects exactly the transactions up to its last zxid, so every digest must match.
     Exact,
-    /// The snapshot was taken during writes, so its nodes may be newer than its digest. The tree must match this digest
-    /// after the log has been replayed up to the digest's transaction.
+    /// The snapshot was taken during writes, so its nodes may reflect transactions later than the zxid in its name. The
+    /// tree must match this digest once the log has been replayed up to the zxid stored with the digest.
     FuzzyUntil(SnapshotDigest),
     /// The tree did not match the snapshot's digest. The next transaction's digest determines whether this is a real
     /// fault.
@@ -96,11 +96,12 @@ impl TreeSink {
         });
     }
 
-    /// Compares the tree with the snapshot's digest, once the digest's transaction has been applied.
+    /// Compares the tree with the snapshot's digest, once the log has been replayed up to the zxid stored with that
+    /// digest.
     ///
     /// Java ZooKeeper reads the digest after writing all nodes. By then, a transaction in progress may have changed
     /// some of them, so the snapshot may contain part of a transaction that the digest does not cover. If that
-    /// transaction is in the log, its digest settles the question. If the log ends earlier, the snapshot comes from a
+    /// transaction is in the log, its digest is checked instead. If the log ends earlier, the snapshot comes from a
     /// Java follower that applied the transaction before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
@@ -140,9 +141,9 @@ impl TreeSink {
         Ok(())
     }
 
-    /// Handles a snapshot digest mismatch that no logged transaction explains. This is an error, because the snapshot
-    /// must contain changes missing from the log. The only exception is a tree with non-ASCII paths, whose digest may
-    /// come from a server with a different character set.
+    /// Handles a mismatch with the snapshot's digest that no logged transaction explains. This is an error, because it
+    /// means that the snapshot contains changes missing from the log. If the tree has non-ASCII paths, the mismatch is
+    /// only recorded, because the digest may come from a server with a different character set.
     fn refuse_or_note(&mut self, missed: Divergence) -> Result<(), SinkError> {
         if !self.tree.as_ref().is_some_and(Tree::has_foreign_paths) {
             let Divergence { zxid, expected, found } = missed;
@@ -373,8 +374,8 @@ mod tests {
             .collect()
     }
 
-    /// Replays a log onto a snapshot taken after the first transaction. The transaction `lost` is missing from the log.
-    /// `digest` maps the tree's digest to the zxid and digest to write into the snapshot.
+    /// Replays a log onto a snapshot taken after the first transaction. Transaction `lost` is left out of the log. The
+    /// `digest` callback receives the tree's digest, and returns the zxid and digest to store in the snapshot.
     fn replayed_without(lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         replayed("/a", lost, digest)
     }
@@ -411,8 +412,8 @@ mod tests {
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
-    /// A snapshot without a digest may contain parts of later transactions. There is no way to know which, but they are
-    /// all in the log.
+    /// A snapshot without a digest may contain parts of later transactions. There is no way to know which transactions,
+    /// but they are all in the log.
     #[test]
     fn after_a_snapshot_without_a_digest_the_last_one_in_the_log_counts() {
         assert_eq!(replayed_without(Zxid::ZERO, |_| None), Replayed::default());
@@ -436,8 +437,8 @@ mod tests {
         assert_eq!(tree.replayed(), Replayed::default());
     }
 
-    /// A leader sent its tree during writes. The learner stored it with an empty digest, and logged the transactions
-    /// that the tree already contained.
+    /// A leader sent its tree while writes were in progress. The learner stored the tree with an empty digest, and then
+    /// logged transactions whose changes the tree already contained.
     #[test]
     fn the_tree_of_a_busy_leader_may_be_ahead_of_its_name() {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();

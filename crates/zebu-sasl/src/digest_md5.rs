@@ -77,8 +77,8 @@ pub(crate) fn check(
     let Some(secret) = fitting else {
         return Err(SaslError::WrongPassword(shortened(&user)));
     };
-    // Java ZooKeeper accepts and ignores any authzid from a client. Between servers, it refuses an authzid that differs
-    // from the user name.
+    // Java ZooKeeper accepts and ignores any authorization identity (`authzid`) from a client. Between servers, it
+    // refuses an `authzid` that differs from the user name.
     if service == Service::Servers && authzid.is_some_and(|other| other != user.as_bytes()) {
         return Err(SaslError::OtherUser(shortened(&user)));
     }
@@ -86,7 +86,7 @@ pub(crate) fn check(
     Ok((user, reply.into_bytes()))
 }
 
-/// The proof that the client expects in the server's last message.
+/// The value that the client expects in the server's last message, as proof that the server knows the password.
 pub(crate) struct Expected(String);
 
 /// Responds to the server's challenge. Returns the response, and the proof that the server must send in its reply.

@@ -1,11 +1,12 @@
-//! Errors from exchanges and logins. They never contain a password or a token.
+//! Errors from SASL exchanges and logins. They never contain a password or a token.
 
 use std::path::PathBuf;
 
 use crate::JaasError;
 use crate::kerberos::KerberosError;
 
-/// Why an exchange failed. The messages are only logged; the peer learns nothing except that the exchange failed.
+/// Why a SASL exchange failed. The error messages are only logged; the peer learns nothing except that the exchange
+/// failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// The server's JAAS section does not contain this user.

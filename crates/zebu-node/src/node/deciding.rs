@@ -22,8 +22,8 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Cost of expiring a session, as a multiple of the cost of examining one. Each ephemeral node that the session owns
-/// adds 1.
+/// Cost of expiring a session, counted against `EXPIRY_BUDGET`. Examining a session costs 1, and each ephemeral node
+/// that an expired session owns adds another 1.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -167,8 +167,9 @@ impl Deciding {
         common.clients.sessions.set_closing(session);
     }
 
-    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. Spares TTL nodes, which look
-    /// like ephemeral nodes when `extendedTypesEnabled` is off: see [`zebu_tree::Tree::hidden_ttl_ms`].
+    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. Leaves TTL nodes alone, even
+    /// though they look like ephemeral nodes when `extendedTypesEnabled` is off: see
+    /// [`zebu_tree::Tree::hidden_ttl_ms`].
     pub(super) fn close_orphans<C: Connection>(&mut self, common: &mut Common<C>, replica: &Replica, now: Now) {
         let tree = replica.tree();
         for session in tree.sessions_with_ephemerals() {
@@ -214,9 +215,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Closes sessions that no longer exist but still own ephemeral nodes, which deletes those nodes. Other server
-    /// implementations may leave such nodes in the data directory after a crash. On a standalone server, call this
-    /// right after creating the `Node`.
+    /// Deletes orphaned ephemeral nodes by closing the nonexistent sessions that own them. Other server implementations
+    /// may leave such nodes in the data directory after a crash. On a standalone server, call this right after creating
+    /// the `Node`.
     pub fn close_orphans(&mut self, replica: &Replica, now: Now) {
         if let Duty::Deciding(deciding) = &mut self.duty {
             deciding.close_orphans(&mut self.common, replica, now);

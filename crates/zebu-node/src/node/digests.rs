@@ -3,13 +3,14 @@
 use zebu_proto::Zxid;
 use zebu_tree::Divergence;
 
-/// Value of `Digests::from` while the tree is fuzzy and cannot be compared with any digest.
+/// Value of `Digests::from` while the tree is fuzzy: it was copied during writes and may contain parts of later
+/// transactions, so it cannot be compared with any digest.
 const FUZZY: Zxid = Zxid(i64::MAX);
 
 /// Checks the tree against transaction digests and counts mismatches.
 pub(super) struct Digests {
-    /// The transaction at which digest checks start. Until then, the tree may contain some effects of later
-    /// transactions. [`FUZZY`] if the starting point is not known yet.
+    /// The first transaction whose digest is checked. Until it is applied, the tree may contain some effects of later
+    /// transactions. [`FUZZY`] if that transaction is not known yet.
     pub(super) from: Zxid,
     /// Number of transactions, including those replayed from the log, after which the tree's digest differed from the
     /// leader's.
@@ -28,13 +29,13 @@ impl Digests {
         zxid >= self.from
     }
 
-    /// Marks the tree as exact, so that its digest must match after every transaction from now on. Returns whether the
-    /// tree was fuzzy before.
+    /// Marks the tree as consistent, so that its digest must match after every transaction from now on. Returns whether
+    /// the tree was fuzzy before.
     pub(super) fn trust(&mut self) -> bool {
         core::mem::replace(&mut self.from, Zxid::ZERO) == FUZZY
     }
 
-    /// If the tree is fuzzy, marks it as exact once all transactions up to `zxid` are applied.
+    /// If the tree is fuzzy, schedules digest checks to start with transaction `zxid`.
     pub(super) fn trust_from(&mut self, zxid: Zxid) {
         if self.from == FUZZY {
             self.from = zxid;

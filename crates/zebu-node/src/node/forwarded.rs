@@ -29,8 +29,8 @@ pub(super) fn safe_for_any_leader<'a>(
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // Substitute an empty multi: every leader refuses it with a transaction, so the client gets a reply. Some
-        // leaders never answer other malformed multis.
+        // Forward a multi with an empty body instead. Every leader responds to that with an error transaction, so the
+        // client gets a reply. Some leaders never answer other kinds of malformed multi.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
         // A Java leader creates no transaction for a request that it cannot decode, so the client would never get a
         // reply.
@@ -111,7 +111,7 @@ fn is_sequential(create: &CreateRequest<'_>) -> bool {
     CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_sequential)
 }
 
-/// Returns replacement data if Java servers would be unable to read the request's own data.
+/// If `op` writes quota data that Java servers might fail to parse, returns that data in a format they can parse.
 fn readable_data(op: &MultiOp<'_>) -> Option<String> {
     match op {
         MultiOp::Create(create) if is_sequential(create) || is_fatal(create) => None,

@@ -74,8 +74,8 @@ pub(super) struct Learning<C> {
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// The server to which each session's client last connected: this server or one of its observers. Only includes
-    /// sessions that an observer has asked to revalidate.
+    /// The server to which each session's client last connected: this server or one of the observers that replicate
+    /// from it. Only includes sessions that an observer has asked to revalidate.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     heard_since: Millis,
@@ -86,8 +86,8 @@ pub(super) struct Learning<C> {
     pub(super) seen_at: Millis,
 }
 
-/// Maximum number of client activity reports sent to the leader per tick. Sessions last at least two ticks, so this is
-/// enough to keep them alive.
+/// Maximum number of client activity reports sent to the leader per tick. Session timeouts are at least two ticks, so
+/// this is enough to keep sessions alive.
 const ACTIVITY_REPORTS_PER_TICK_MAX: u64 = 8;
 
 impl<C: Connection> Learning<C> {
@@ -219,12 +219,12 @@ impl<C: Connection> Learning<C> {
         }
     }
 
-    /// Handles a closed connection, whose client may have been waiting for the leader.
+    /// Handles a closed connection, whose client may have been waiting for the leader to confirm its session.
     pub(super) fn disconnected(&mut self, conn: ConnId) {
         self.revalidating.disconnected(conn);
     }
 
-    /// Returns all connections waiting for the leader.
+    /// Returns all connections that are waiting for the leader to confirm their sessions.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &C> {
         self.revalidating.connections()
     }
@@ -276,8 +276,8 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// If an activity report is due, returns the time of the previous report, along with the sessions that have been
-    /// active since then but have disconnected.
+    /// If it is time to report client activity to the leader, returns the time of the previous report, along with the
+    /// sessions whose clients have been active since then but have disconnected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -336,8 +336,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Clears the owner when an observer revalidates a session that no longer exists. Applying closeSession normally
-    /// clears it, but that transaction was applied before this request arrived.
+    /// Forgets which server owns a session, after an observer has tried to revalidate it and the session turned out not
+    /// to exist. Applying closeSession normally removes the owner, but here that transaction was applied before the
+    /// observer's request arrived.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);

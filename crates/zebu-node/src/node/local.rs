@@ -45,7 +45,8 @@ impl<C: Connection> Node<C> {
         let clients = &self.common.clients;
         let has_password = request.password == password(request.session);
         if request.read_only != Some(true) || clients.sessions.handle(request.session).is_some() {
-            // Close the connection without a reply, because the session may be alive on another server.
+            // Close the connection without a reply: either the client does not accept a read-only server, or its
+            // session is global and may be alive on another server.
             outputs.close(conn, Close::Now);
         } else if request.session == SessionId::NONE {
             self.create_local_session(conn, request, timeout_ms, now, outputs);
@@ -124,8 +125,8 @@ impl<C: Connection> Node<C> {
         if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
-        // Refuse the request without a transaction, unlike Java ZooKeeper, which creates one for this error. For a
-        // multi, Java forwards the request to the leader, which refuses its elements as if the session had expired.
+        // Refuse the request without creating a transaction. Java ZooKeeper does create one for this error. If the
+        // request is a multi, Java forwards it to the leader, which refuses its elements as if the session had expired.
         if !self.common.config.local_session_upgrading {
             return Some(PendingKind::Refused(ErrorCode::EphemeralOnLocalSession));
         }

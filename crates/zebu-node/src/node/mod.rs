@@ -46,7 +46,7 @@ pub struct NodeConfig {
     pub sid: Sid,
     /// A random per-process value mixed into session ids. See [`first_session_id`].
     pub session_salt: u16,
-    /// `tickTime` in milliseconds. Sessions expire in buckets of this width.
+    /// `tickTime` in milliseconds. Session expiry times are rounded up to a multiple of this interval.
     pub tick_ms: u64,
     /// `minSessionTimeout` in milliseconds.
     pub session_timeout_ms_min: i32,
@@ -217,8 +217,8 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // The tree is still fuzzy: the log lacks transactions that it needs, and a standalone server cannot fetch
-            // them from anywhere else. Count this as a digest mismatch.
+            // The tree is still fuzzy: it contains parts of transactions that are missing from the log, and a
+            // standalone server cannot fetch them from anywhere else. Count this as a digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -285,7 +285,8 @@ impl<C: Connection> Node<C> {
         common.begin_role(replica, now);
         common.history.begun = Zxid::epoch_start(epoch);
         // Transactions may have changed the tree while the leader was sending it. The leader sends and commits all of
-        // them before UPTODATE. Source: `LearnerHandler.run`, before UPTODATE.
+        // them before UPTODATE, so digest checks can start at the last committed transaction. Source:
+        // `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }
@@ -312,8 +313,8 @@ impl<C: Connection> Node<C> {
         let mut abandoned = Abandoned::default();
         for client in clients.all() {
             outputs.close(&client.conn, Close::Now);
-            // Skip requests waiting for a transaction prepared here: they are counted below, along with the
-            // transaction.
+            // Count the requests that will go unanswered. Skip those waiting for a transaction prepared by this server:
+            // they are counted below, along with the transaction.
             let waiting = client.queue.iter();
             waiting
                 .filter(|queued| matches!(duty, Duty::Learning(_)) || !queued.kind.needs_transaction())
@@ -334,8 +335,9 @@ impl<C: Connection> Node<C> {
         abandoned
     }
 
-    /// Switches to a new tree, read from disk or received from the leader. A fuzzy tree is one captured during writes.
-    /// It becomes consistent only once the transactions that the leader sends with it have been applied.
+    /// Switches to a new tree, read from disk or received from the leader. `is_fuzzy` means that the tree was copied
+    /// while writes were in progress. Such a tree becomes consistent only once the transactions that the leader sends
+    /// with it have been applied.
     ///
     /// # Panics
     /// If this server is serving clients.
@@ -435,9 +437,9 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that, since the last call to [`Node::expire`], the server kept serving clients for `ms` milliseconds
-    /// while the node itself was blocked. Otherwise the node would mistake a long wait for a process-wide pause, and
-    /// extend all sessions.
+    /// Records that, since the last call to [`Node::expire`], other threads kept serving clients for `ms` milliseconds
+    /// while the node's thread was blocked, for example on the disk. Without this call, the node would mistake a long
+    /// wait for a pause of the whole process, and extend all sessions.
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }
@@ -450,7 +452,7 @@ impl<C: Connection> Node<C> {
         for session in expired.into_iter().chain(expired_local) {
             host.expired(session);
         }
-        // Compute the next deadline after the tick, because the tick may have left work that is due immediately.
+        // Compute the next deadline after calling `tick`, because that call may have left work that is due immediately.
         self.deadline(now)
     }
 

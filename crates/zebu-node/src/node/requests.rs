@@ -52,8 +52,8 @@ impl ClientRequests {
     }
 }
 
-/// Returns whether a request must go through the node even if its connection has nothing else in flight. This applies
-/// to all writes and, in an ensemble, to syncs.
+/// Returns whether a request must be handled by the `Node`, even if its connection has no other requests in flight.
+/// This applies to all writes and, in an ensemble, to syncs.
 #[inline]
 #[must_use]
 pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
@@ -120,8 +120,8 @@ pub(super) enum PendingKind {
     Refused(ErrorCode),
     /// The request waits for earlier writes, and then closes its local session.
     CloseLocal,
-    /// The request arrived after the connection had lost its session. It waits for earlier writes, and is then dropped
-    /// without a reply.
+    /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
+    /// is then dropped without a reply.
     Dropped,
     /// A barrier rather than a request: it holds back later requests until the session's writes from earlier
     /// connections have taken effect. `due` is the last transaction that must be applied; `None` until the leader has
@@ -288,7 +288,7 @@ impl<C: Connection> Node<C> {
 
     /// Handles a closed connection. The caller must remove the connection's watches. Drops any requests still queued
     /// behind earlier ones, and returns their count and total length. Writes that this server has already turned into
-    /// transactions still go ahead, and [`Outputs::abandoned`] is called as each one is applied.
+    /// transactions still take effect, and [`Outputs::abandoned`] is called as each one is applied.
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some((client, was_bound)) = self.common.clients.remove(conn) else {
@@ -309,8 +309,8 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // Count this write now: once the client has disconnected, a learner can no longer match the write to its
-            // transaction.
+            // On a learner, count the write as abandoned now: once the client has disconnected, the learner can no
+            // longer match the write to its transaction.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -472,8 +472,8 @@ impl Deciding {
         self.propose(history, record, None);
     }
 
-    /// Returns the next transaction's zxid. An epoch's final counter values are never used: a standalone server moves
-    /// to the next epoch without an election, and a leader is asked to step down well before reaching them.
+    /// Returns the next transaction's zxid. The zxid counter never overflows: just before it would, a standalone server
+    /// moves to the next epoch without an election. A leader is asked to step down well before that point.
     fn next_zxid(&self, history: &History) -> Zxid {
         let last = history.last_prepared;
         if last.counter() >= u32::MAX - 1 && self.leading.is_none() {
@@ -572,7 +572,7 @@ fn encode_body(txn: &Txn, create2: &Create2Elements, outcome: &Outcome, out: &mu
     }
 }
 
-/// Returns whether the reply contains metadata after the path. The reply to the original create operation contains only
+/// Returns whether the reply to a create contains a `Stat` after the path. The reply to a plain `create` contains only
 /// the path.
 const fn has_stat(create: &CreateTxn) -> bool {
     !matches!(create.kind, CreateTxnKind::Create { .. })

@@ -302,7 +302,7 @@ impl Bench {
         }
     }
 
-    /// Sends requests and returns everything that the client has received.
+    /// Sends requests, lets the server complete them, and returns everything that the client has received.
     pub(super) fn run(&mut self, conn: &FakeConn, requests: &[Frame]) -> Vec<Got> {
         self.send(conn, requests);
         self.settle();

@@ -61,7 +61,7 @@ fn check_results(got: &[Got]) {
     assert_eq!((stat.data_length, stat.mzxid), (4, stat.czxid));
 }
 
-/// Returns the kind of each create in the batch's single multi.
+/// Returns the kind of each create operation in the multi transaction that `batch` contains.
 fn logged_kinds(batch: &LogBatch) -> Vec<CreateTxnKind> {
     let kinds = |(_, txn): (_, &[u8])| match TxnRecord::decode(txn).unwrap().txn {
         Txn::Multi(elements) => elements

@@ -47,7 +47,7 @@ impl Members {
         for forward in forwards {
             let (leader, learner) = (&mut self.leader, &mut self.learners[at]);
             match forward {
-                // The leader answers once all earlier requests have been committed.
+                // The leader answers a sync once all earlier requests have been committed.
                 LearnerMessage::Request { op, .. } if op == OpCode::Sync.code() => {
                     self.commit();
                     assert!(self.learners[at].node.synced());
@@ -478,9 +478,9 @@ fn revalidating_a_session_closes_its_previous_connection() {
     assert!(members.leader.replica.tree().node("/new").is_some());
 }
 
-/// The client connects to this server, which asks the leader to revalidate the session. Before the leader answers, the
-/// client moves to an observer, which does the same. The leader answers both in order. Between the two answers, this
-/// server must not serve the client.
+/// A client connects to a follower, which asks the leader to revalidate the session. Before the leader answers, the
+/// client moves to one of the follower's observers, which also asks. The leader answers both requests in order. Between
+/// the two answers, the follower must not serve the client.
 #[test]
 fn a_waiting_client_is_closed_when_its_session_moves_to_an_observer() {
     let mut members = Members::new(1, |_| {});

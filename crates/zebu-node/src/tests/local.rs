@@ -336,8 +336,8 @@ fn a_local_session_can_be_resumed_only_on_its_own_server() {
     }
 }
 
-/// Found by the simulator: a local session can be resumed without asking the leader, so the server did not wait for the
-/// results of requests in flight.
+/// Regression test, found by the simulator: because a local session is resumed without asking the leader, the server
+/// did not wait for the results of the requests still in flight from the old connection.
 #[test]
 fn a_resumed_local_session_does_not_receive_replies_to_earlier_requests() {
     let node_exists = ErrorCode::NodeExists.code();

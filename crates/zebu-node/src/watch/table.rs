@@ -12,8 +12,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Number of records in a page.
 const PAGE: usize = 1024;
 
-/// Maximum number of chains joined per removed record. A value above one lets the chain count shrink faster than the
-/// record count.
+/// Maximum number of hash chains merged each time a record is removed. A value above one lets the chain count shrink
+/// faster than the record count.
 const CHAINS_PER_REMOVAL: usize = 2;
 
 /// A record whose hash never changes.
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the memory, then reserves enough capacity that collecting what the next `removals` removals release will
-    /// not allocate.
+    /// Frees the collected memory. Then reserves enough capacity to collect the memory from another `removals` record
+    /// removals without allocating.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);

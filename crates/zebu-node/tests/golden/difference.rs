@@ -1,5 +1,5 @@
-//! Intentional differences between the bytes sent by this node and by a Java server. `interop/differences.toml` lists
-//! the differences between complete servers.
+//! Intentional differences between the bytes sent by this node and by a Java server. Differences that show up when
+//! comparing complete servers are listed in `interop/differences.toml`.
 
 use std::collections::BTreeSet;
 
@@ -212,9 +212,9 @@ fn with_create2(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Converts a failed multi's log record to this node's format. Java servers log the elements before the failed one
-/// unchanged, and only treat them as errors (with no code) when applying the transaction. This node logs them as errors
-/// to begin with.
+/// Converts a failed multi's log record to this node's format. Java servers log the elements that precede the failed
+/// one as if they had succeeded, and only turn them into errors (with code 0) when applying the transaction. This node
+/// logs them as errors from the start.
 fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::Multi(elements) = &mut record.txn else {

@@ -78,7 +78,7 @@ impl Conn {
     }
 }
 
-/// Captures all output and stores it in the destination connection.
+/// Collects the node's output, storing each frame in the connection that it is addressed to.
 struct Wire;
 
 impl Outputs<Conn> for Wire {

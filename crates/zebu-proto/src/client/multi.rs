@@ -120,7 +120,7 @@ pub struct MultiRequest<'a> {
     pub ops: Vec<MultiOp<'a>>,
 }
 
-/// Minimum length of an element in bytes: a header, an empty path and a flag.
+/// Minimum length of an element in bytes: a header, an empty path and a watch flag.
 const ELEMENT_BYTES_MIN: usize = 14;
 
 impl<'a> MultiRequest<'a> {

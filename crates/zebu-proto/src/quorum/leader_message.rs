@@ -1,4 +1,5 @@
-//! Messages from a leader, or from an observer master, to a learner.
+//! Messages to a learner from its leader, or from an observer master (a follower that relays transactions to
+//! observers).
 
 use alloc::vec::Vec;
 

@@ -51,8 +51,8 @@ pub enum LearnerMessage<B> {
         /// in which case this reply does not count as a new acknowledgement.
         current_epoch: Option<Epoch>,
     },
-    /// ACK: all transactions up to this one are durable on the learner. An ACK with the zxid that starts an epoch
-    /// acknowledges NEWLEADER and the whole history before it. The learner sends this ACK again after UPTODATE.
+    /// ACK: all transactions up to `zxid` are durable on the learner. An ACK with the zxid that starts an epoch
+    /// acknowledges NEWLEADER and the whole history before it. The learner repeats that ACK after UPTODATE.
     Ack {
         /// The acknowledged transaction's zxid, or the zxid that starts the epoch.
         zxid: Zxid,

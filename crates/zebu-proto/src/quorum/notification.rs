@@ -93,8 +93,8 @@ impl fmt::Display for PeerEpoch {
 /// | 4 | proposed leader | long |
 /// | 12 | last zxid of the proposed leader | long |
 /// | 20 | round | long |
-/// | 28 | epoch of the proposed leader | long; absent in the oldest form, of 28 bytes |
-/// | 36 | version | int, [`Notification::VERSION`]; ignored in the older form, of 40 bytes |
+/// | 28 | epoch of the proposed leader | long; absent in the oldest (28-byte) format |
+/// | 36 | version | int, [`Notification::VERSION`]; ignored in the older 40-byte format |
 /// | 40 | configuration | int length, then its text, see [`super::QuorumConfig`]; from version 2 on |
 /// | after the text | change | a second configuration in the same format, not known to be committed; absent if there is none |
 ///

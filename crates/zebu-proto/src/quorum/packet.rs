@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Id, Zxid};
 
-/// Maximum total length of the identities in a packet, in bytes. Java ZooKeeper has no such limit. Clients can
-/// accumulate identities over many requests, so the limit is far above what a single request can add.
+/// Maximum total length of the client identities (`authinfo`) in a packet, in bytes. Java ZooKeeper has no such limit.
+/// Clients can accumulate identities over many requests, so the limit is far above what a single request can add.
 pub const AUTHINFO_BYTES_MAX: usize = 16 << 20;
 
 /// Length of the type and zxid fields, in bytes.
@@ -212,7 +212,7 @@ pub(super) fn encode_authinfo(out: &mut impl Write, authinfo: Option<&[Id]>) {
     }
 }
 
-/// Reads the identities, once all of them have arrived.
+/// Reads a packet's client identities. Nothing is allocated until all of them have arrived.
 fn read_authinfo(reader: &mut Reader<'_>, string_bytes_max: usize) -> Result<Option<Vec<Id>>, DecodeError> {
     let Some(count) = reader.count("authinfo")? else {
         return Ok(None);
@@ -228,7 +228,8 @@ fn read_authinfo(reader: &mut Reader<'_>, string_bytes_max: usize) -> Result<Opt
     Ok(Some(ids))
 }
 
-/// Skips the identities without allocating, because this runs again each time more bytes arrive.
+/// Skips over the client identities. Does not allocate, because an incomplete packet is decoded again each time more
+/// bytes arrive.
 fn skip_authinfo(reader: &mut Reader<'_>, count: usize, string_bytes_max: usize) -> Result<(), DecodeError> {
     let start = reader.clone();
     for _ in 0..count {

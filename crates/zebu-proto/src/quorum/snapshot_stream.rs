@@ -9,7 +9,7 @@ use crate::{AclList, SessionId};
 /// Source: `LearnerHandler.run`, `Learner.syncWithLeader`.
 pub const SNAPSHOT_SIGNATURE: &str = "BenWasHere";
 
-/// A part of the snapshot that follows a SNAP packet.
+/// One item in the snapshot that follows a SNAP packet: a session, an ACL, a node or the end marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotPart<'a> {
     /// A session.
@@ -33,7 +33,7 @@ pub enum SnapshotPart<'a> {
 }
 
 /// Decodes the snapshot that follows a SNAP packet. The snapshot has no length prefix. It uses the snapshot file
-/// format, minus the header and seals (see [`crate::snapshot`]), and is followed by [`SNAPSHOT_SIGNATURE`].
+/// format, minus the header and checksums (see [`crate::snapshot`]), and is followed by [`SNAPSHOT_SIGNATURE`].
 ///
 /// The tree may change while the leader writes the snapshot. The proposals that follow the snapshot make it consistent.
 ///
@@ -67,8 +67,9 @@ impl SnapshotStream {
         }
     }
 
-    /// Reads the next part of the snapshot from the start of the received bytes. Returns the part and its length, or
-    /// `None` if more bytes are needed. After the end, each call returns [`SnapshotPart::End`] with length 0.
+    /// Reads the next item of the snapshot from the start of the received bytes. Returns the item and its length, or
+    /// `None` if more bytes are needed. Once the snapshot has ended, each call returns [`SnapshotPart::End`] with
+    /// length 0.
     ///
     /// # Errors
     /// If a length is out of range, a path or ACL is null, or the signature is wrong. The connection must be closed.
@@ -139,7 +140,7 @@ impl SnapshotStream {
         })
     }
 
-    /// Skips an ACL without allocating, because this runs again each time more bytes arrive.
+    /// Skips over an ACL. Does not allocate, because an incomplete ACL is decoded again each time more bytes arrive.
     fn skip_acl(&self, reader: &mut Reader<'_>) -> Result<(), DecodeError> {
         let start = reader.clone();
         let count = reader.count("ACL")?.unwrap_or_default();

@@ -103,7 +103,8 @@ pub enum Txn {
     CreateSession {
         timeout_ms: i32,
     },
-    /// `CloseSessionTxn` with the ephemeral nodes to delete. `None` if there is no record, as in releases before 3.6.
+    /// `CloseSessionTxn` with the ephemeral nodes to delete. `paths` is `None` if the transaction has no body, as in
+    /// releases before 3.6.
     CloseSession {
         paths: Option<Vec<String>>,
     },
@@ -324,9 +325,9 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
     Ok(elements)
 }
 
-/// Reads the optional path list. It may be followed by a digest, so if 12 bytes remain, they could be either a digest
-/// or a list containing one four-byte path. The first integer tells them apart: 2 is a digest version, and 1 is a list
-/// length. A two-path list takes at least 14 bytes.
+/// Reads the optional list of paths in a closeSession transaction. The list may be followed by a digest, so if 12 bytes
+/// remain, they could be either a digest or a list containing one four-byte path. The first integer tells them apart: 2
+/// is a digest version, and 1 is a list length. A two-path list takes at least 14 bytes.
 ///
 /// Empty paths would make the two cases ambiguous. No ephemeral node can have an empty path, so a list containing one
 /// is refused.

@@ -6,7 +6,7 @@ use super::Txn;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{OpCode, SessionId, WallMillis, Xid, Zxid};
 
-/// A transaction's origin, order and timestamp.
+/// A transaction's header: the session and request that caused it, and its zxid, timestamp and type.
 ///
 /// Source: `org.apache.zookeeper.txn.TxnHeader`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl TxnDigest {
 /// transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TxnRecord {
-    /// The transaction's origin, order and timestamp.
+    /// The transaction's session, request id, zxid, timestamp and type.
     pub header: TxnHeader,
     /// The change.
     pub txn: Txn,

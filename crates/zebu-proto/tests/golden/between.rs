@@ -47,7 +47,7 @@ impl Between {
     }
 }
 
-/// Returns the messages that two servers exchanged, in either direction, during the recorded step `name`.
+/// Returns the messages that two servers exchanged, in either direction, during the `name` step of the recording.
 fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'a Between> {
     let pair = BTreeSet::from([Sid(one), Sid(other)]);
     messages
@@ -56,8 +56,8 @@ fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'
         .collect()
 }
 
-/// Returns the message of this kind that `sender` sent to `receiver` during the recorded step `name`. If there are
-/// several, they must be equal.
+/// Returns the message of this kind that `sender` sent to `receiver` during the `name` step of the recording. If there
+/// are several, they must be equal.
 fn only<'a>(messages: &'a [Between], name: &str, sender: i64, receiver: i64, kind: &str) -> &'a Between {
     let mut found = messages.iter().filter(|message| {
         (message.step, message.kind) == (name, kind)
@@ -323,8 +323,8 @@ fn votes_contain_state_and_candidate() {
     });
 }
 
-/// Returns the sequence of message types in the first handshake between two servers during the recorded step `name`,
-/// omitting pings. The handshake ends with UPTODATE.
+/// Returns the sequence of message types in the first handshake between two servers during the `name` step of the
+/// recording, omitting pings. The handshake ends with UPTODATE.
 fn handshake(messages: &[Between], name: &str, learner: i64, leader: i64) -> Vec<&'static str> {
     let kinds: Vec<_> = step(messages, name, learner, leader)
         .into_iter()

@@ -14,7 +14,7 @@ pub(crate) enum Release {
 
 /// A frame without its length field.
 pub(crate) struct Frame {
-    /// Name of the step that sent the frame, as `group/kind`.
+    /// The step of the recording program during which the frame was sent, as `group/step`.
     pub(crate) name: &'static str,
     pub(crate) direction: Direction,
     pub(crate) payload: Vec<u8>,
@@ -125,7 +125,7 @@ pub(crate) struct Config {
     pub(crate) quorums: Vec<u32>,
 }
 
-/// For each release, runs a check on the recorded configurations and the Java results for them.
+/// For each release, runs a check on the recorded configurations and on Java ZooKeeper's interpretation of them.
 pub(crate) fn each_release_of_configs(check: impl Fn(&[Config])) {
     for text in texts!("config") {
         let lines: Vec<_> = lines(text).collect();

@@ -46,7 +46,7 @@ fn sessions() {
     });
 }
 
-/// Key 3 is missing, because the server removes ACLs that are no longer used.
+/// The ACL table has no entry with key 3, because the server removes ACLs that are no longer used.
 #[test]
 fn acl_table() {
     const BOB: &str = "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=";

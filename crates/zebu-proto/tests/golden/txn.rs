@@ -9,8 +9,8 @@ use super::fixture::{Run, Setup, each_release, hex};
 /// The identity of a user with the credentials `bob:pw`.
 const BOB: &str = "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=";
 
-/// Decodes the first log record from step `name`, compares it with the expected transaction, and re-encodes it.
-/// `session` is the index of the transaction's session, in creation order.
+/// Decodes the first log record from the `name` step of the recording, compares it with the expected transaction, and
+/// re-encodes it. `session` is the index of the transaction's session, in creation order.
 #[track_caller]
 fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
     let bytes = &run.log.iter().find(|record| record.name == name).unwrap().bytes;
@@ -177,7 +177,7 @@ fn multis() {
     let ttl = CreateTxnKind::Ttl { ttl_ms: 5_000_000 };
     each_release(Setup::Standalone, |run| {
         let elements = vec![
-            // The server logs a check operation with the requested version plus one.
+            // In the log, a check operation carries the version that the client requested plus one.
             Txn::Check {
                 path: "/app".into(),
                 version: 3,

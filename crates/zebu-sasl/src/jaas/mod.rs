@@ -53,8 +53,8 @@ pub struct Entry {
     options: Vec<(String, Secret)>,
 }
 
-/// Whether the login may continue without this module. Zebu uses every module in a section, as Java ZooKeeper does for
-/// password authentication.
+/// An entry's control flag, which says whether the login may continue if the module fails. Zebu uses every module in a
+/// section regardless of this flag, as Java ZooKeeper does for password authentication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are those of the file")]
 pub enum Flag {
@@ -204,7 +204,7 @@ impl Entry {
         &self.module
     }
 
-    /// Returns the flag that says whether the login may continue without this module.
+    /// Returns the entry's control flag, which says whether the login may continue if this module fails.
     #[must_use]
     pub const fn flag(&self) -> Flag {
         self.flag

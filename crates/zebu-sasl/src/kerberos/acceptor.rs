@@ -16,8 +16,8 @@ use super::token::{self, Content, Side};
 use super::transit;
 use crate::Step;
 
-/// The server's security layer offer: only "no security layer", followed by the maximum message size. Java's server
-/// sends the same bytes.
+/// The message in which the server offers SASL security layers. It offers only "no security layer", followed by the
+/// maximum message size. Java's server sends the same bytes.
 const OFFER: [u8; 4] = [1, 1, 0, 0];
 
 /// The "no security layer" bit in the first byte of both the server's offer and the client's choice.
@@ -231,7 +231,7 @@ struct Client {
 #[derive(Debug)]
 enum State {
     Start,
-    /// The server has sent its proof. The client has to reply with an empty message.
+    /// The server has sent its proof of identity. The client has to reply with an empty message.
     Proved(Client),
     /// The server has sent its security layer offer.
     Offered(Client),

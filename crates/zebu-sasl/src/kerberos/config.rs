@@ -196,8 +196,8 @@ impl Krb5Conf {
                 place = vec![section.trim().to_ascii_lowercase()];
                 continue;
             }
-            // An asterisk after a brace or a name prevents later files from changing the value. Ignore the asterisk,
-            // because this parser never lets later files change a value.
+            // An asterisk after a brace or a name prevents later files from overriding the value. Ignore the asterisk,
+            // because this parser never lets later files override a value anyway.
             if line.trim_end_matches('*') == "}" {
                 if place.len() < 2 {
                     return Err(invalid(number, "a } without {"));

@@ -102,7 +102,8 @@ impl Credential {
     pub(super) fn ticket_for(&self, config: &Krb5Conf, server: &Principal) -> Result<Self, KerberosError> {
         let mut granting = self.clone();
         for _ in 0..MAX_REALMS {
-            // The second part of a ticket-granting ticket's server name is the realm whose KDC accepts the ticket.
+            // A ticket-granting ticket is issued for `krbtgt/REALM`, where `REALM` is the realm whose KDC accepts the
+            // ticket.
             let realm = granting.server.host().unwrap_or_default().to_owned();
             if realm == server.realm {
                 return granting.request(config, &realm, server, &[]);
@@ -204,7 +205,7 @@ impl Credential {
         Ok(message::encode(kind::AP_REQ, request)?)
     }
 
-    /// Reads the credential from a reply. `part` is the decrypted part of the reply.
+    /// Builds a credential from the KDC's reply. `part` is the reply's encrypted section, already decrypted.
     fn new(
         reply: KdcRep,
         part: &[u8],

@@ -86,13 +86,14 @@ pub(crate) enum KerberosError {
     /// The client's ticket is postdated and not yet valid.
     #[error("the ticket of {0} is not valid yet")]
     TicketNotValid(Principal),
-    /// An identical first message was received earlier, so this may be a replay attack.
+    /// The client's first message is identical to one received earlier, so this may be a replay attack.
     #[error("the message with which {0} identifies itself was received before")]
     Replay(Principal),
     /// The client name in the authenticator differs from the one in the ticket.
     #[error("the ticket of {0} was sent under another name")]
     StolenTicket(Principal),
-    /// The client's ticket passed through a realm that is not between the client's realm and the server's.
+    /// The client's ticket passed through a realm that is not on the trust path from the client's realm to the
+    /// server's.
     #[error("the ticket of a client of {client} came through the realm {realm}, which is not trusted for it")]
     UntrustedRealm {
         /// The untrusted realm.
@@ -100,7 +101,7 @@ pub(crate) enum KerberosError {
         /// The client's realm.
         client: String,
     },
-    /// A signature or an encrypted part does not match the key.
+    /// A signature or encrypted data failed verification: the message was altered, or was created with a different key.
     #[error("a message was changed on its way, or made with another key")]
     WrongSignature,
     /// A token is not valid at this point in the exchange.

@@ -151,7 +151,7 @@ fn ask_by_tcp(address: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     Ok(reply)
 }
 
-/// Replaces the operating system's misleading timeout message, "resource temporarily unavailable".
+/// Replaces the operating system's misleading timeout message, "resource temporarily unavailable", with a clear one.
 fn explain(error: io::Error, limit: Duration) -> io::Error {
     match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => {

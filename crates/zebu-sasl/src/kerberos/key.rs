@@ -181,7 +181,7 @@ impl Key {
     /// usage number.
     pub(crate) fn decrypt(&self, usage: u32, encrypted: &[u8]) -> Option<Vec<u8>> {
         let (data, tag) = encrypted.split_at_checked(encrypted.len().checked_sub(self.kind.checksum_bytes())?)?;
-        // Messages are never empty, so the data must be longer than the confounder.
+        // Plaintexts are never empty, so the ciphertext must be longer than the confounder (the random first block).
         if data.len() <= BLOCK_BYTES {
             return None;
         }

@@ -82,7 +82,7 @@ fn list(text: Option<&str>) -> impl Iterator<Item = &str> {
     parts.map(str::trim).filter(|part| !part.is_empty())
 }
 
-/// Parses a joining server: `server.N=` with all three ports.
+/// Parses a joining server's `server.N=` line, which must include the quorum, election and client ports.
 fn joiner(line: &str) -> Result<(Sid, Member), ChangeError> {
     let wrong = |allowed: &str| ChangeError::Wrong(format!("{line:?}: allowed: {allowed}"));
     let mut parts = line.split('=').map(str::trim).filter(|part| !part.is_empty());

@@ -120,8 +120,8 @@ impl QuorumConfig {
             let have = self.participants().filter(|(sid, _)| has(*sid)).count();
             return have > voters / 2;
         }
-        // For each group, its total weight and the weight of the servers for which `has` is true. Sums of 64-bit
-        // weights need 128 bits.
+        // For each group, sum the weights of all its servers, and of those for which `has` is true. Use 128 bits so
+        // that the sums of 64-bit weights cannot overflow.
         let mut groups: BTreeMap<i64, (u128, u128)> = BTreeMap::new();
         for (sid, group) in &self.groups {
             let weight = u128::from(self.weight(*sid));

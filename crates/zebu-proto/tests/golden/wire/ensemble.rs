@@ -37,7 +37,8 @@ fn incremental<'a>(joining: Option<&'a str>, leaving: Option<&'a str>, config_id
     }
 }
 
-/// The configuration set by a transaction. Its ports differ between recordings.
+/// Returns the configuration that transaction `zxid` sets. It is read from the log, because the ports differ between
+/// recordings.
 fn config(run: &Run, zxid: i64) -> String {
     let counter = usize::try_from(Zxid(zxid).counter()).unwrap();
     let Txn::Reconfig { data, .. } = TxnRecord::decode(&run.log[counter - 1].bytes).unwrap().txn else {

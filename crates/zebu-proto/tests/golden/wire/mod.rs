@@ -26,7 +26,7 @@ use self::reply::Body;
 use super::fixture::{Direction, Frame, Release, Run, Setup, each_release, hex};
 use super::request_bytes;
 
-/// All frame groups in the standalone server's fixture. Each group has one test.
+/// The groups into which the standalone server's recorded frames are divided. Each group has one test.
 const GROUPS: [&str; 30] = [
     "add-watch",
     "auth",
@@ -60,7 +60,8 @@ const GROUPS: [&str; 30] = [
     "who-am-i",
 ];
 
-/// A sequence of frames. Each check removes the matching frame, and none may be left at the end.
+/// Recorded frames that remain to be checked. Each frame is labelled with the step of the recording program that
+/// produced it. Each check removes the matching frame, and none may be left at the end.
 struct Script<'a> {
     run: &'a Run,
     /// Step name prefix.
@@ -108,7 +109,7 @@ impl<'a> Script<'a> {
         self.run.release == Release::V380
     }
 
-    /// Removes and returns the next frame in this step that satisfies `is_wanted`.
+    /// Removes and returns the next frame of the named step that satisfies `is_wanted`.
     #[track_caller]
     fn take(&mut self, name: &str, is_wanted: impl Fn(&Frame) -> bool) -> &'a [u8] {
         let name = format!("{}{name}", self.prefix);
@@ -120,7 +121,7 @@ impl<'a> Script<'a> {
         &self.frames.remove(at).unwrap().payload
     }
 
-    /// Checks that the next request in this step decodes to `expected`, and that `expected` encodes back to the same
+    /// Checks that the named step's next request decodes to `expected`, and that `expected` encodes back to the same
     /// bytes.
     #[track_caller]
     fn request(&mut self, name: &str, xid: i32, expected: &Request<'_>) {
@@ -160,15 +161,15 @@ impl<'a> Script<'a> {
         reader.rest()
     }
 
-    /// Checks that the next reply in this step is successful and contains `body`.
+    /// Checks that the named step's next reply is successful and contains `body`.
     #[track_caller]
     fn reply(&mut self, name: &str, xid: i32, zxid: i64, body: &Body<'_>) {
         let rest = self.reply_body(name, ReplyHeader::ok(Xid(xid), Zxid(zxid)));
         body.check(rest);
     }
 
-    /// Checks the next reply in this step, for a request whose watch type is unknown to release 3.8. Release 3.9
-    /// reports success without a record, and release 3.8 reports an error.
+    /// Checks the named step's next reply, for a request whose watch type is unknown to release 3.8. Release 3.9
+    /// reports success with an empty body, and release 3.8 reports an error.
     #[track_caller]
     fn known_since_39(&mut self, name: &str, xid: i32, zxid: i64) {
         if self.is_380() {
@@ -178,7 +179,7 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// Checks that the next reply in this step is an error.
+    /// Checks that the named step's next reply is an error.
     #[track_caller]
     fn error(&mut self, name: &str, xid: i32, zxid: i64, code: ErrorCode) {
         let rest = self.reply_body(name, ReplyHeader::error(Xid(xid), Zxid(zxid), code));
@@ -186,8 +187,8 @@ impl<'a> Script<'a> {
         assert_eq!(ErrorCode::from_i32(code.code()), Some(code));
     }
 
-    /// Checks that the next reply in this step is an error reply that also contains a record. The server sends this
-    /// reply with zxid 0, without waiting for earlier requests.
+    /// Checks that the named step's next reply is an error that also has a body. The server sends such a reply with
+    /// zxid 0, without waiting for earlier requests.
     #[track_caller]
     fn refusal_with(&mut self, name: &str, xid: i32, code: ErrorCode, body: &Body<'_>) {
         let rest = self.reply_body(name, ReplyHeader::error(Xid(xid), Zxid::ZERO, code));
@@ -200,7 +201,7 @@ impl<'a> Script<'a> {
         header_bytes(name, payload, expected)
     }
 
-    /// Checks the type, path and zxid of the next watch event in this step. Since release 3.9, the event contains the
+    /// Checks the type, path and zxid of the named step's next watch event. Since release 3.9, the event contains the
     /// zxid of the transaction that caused it.
     #[track_caller]
     fn event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
@@ -223,7 +224,7 @@ impl<'a> Script<'a> {
         assert_eq!(hex(&bytes), hex(body), "{name}");
     }
 
-    /// Checks the handshake request and response in this step. The response contains the read-only byte if the request
+    /// Checks the named step's handshake request and response. The response contains the read-only byte if the request
     /// does.
     #[track_caller]
     fn connect(&mut self, name: &str, request: &ConnectRequest<'_>, timeout_ms: i32, session: SessionId) {

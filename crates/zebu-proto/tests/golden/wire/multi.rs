@@ -144,7 +144,7 @@ fn multi_frames() {
             38,
             &multi(vec![create_element(OpCode::Create, "/raw/t", Some(b""), 7)]),
         );
-        // Release 3.8 refuses only this element, whereas release 3.9 refuses the whole multi.
+        // Release 3.8 refuses only the element with the invalid flags, whereas release 3.9 refuses the whole multi.
         if s.is_380() {
             let results = Body::Results(vec![failed(ErrorCode::BadArguments)]);
             s.reply("bad-flags", 38, 0x59, &results);

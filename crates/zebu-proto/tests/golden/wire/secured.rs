@@ -33,7 +33,7 @@ fn frames_of_a_secured_server() {
     });
 }
 
-/// Returns the token in this step's next frame, without consuming the frame. A SASL request or reply consists of a
+/// Returns the token in the named step's next frame, without consuming the frame. A SASL request or reply consists of a
 /// single buffer, the token.
 fn token(s: &Script<'_>, name: &str, direction: Direction) -> String {
     let frame = s
