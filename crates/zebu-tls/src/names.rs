@@ -10,7 +10,8 @@ use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag, ToDer as _};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// Maps attribute object identifiers to their keywords. Attributes not listed here are written by object identifier.
+/// The keywords, such as `CN`, for the attributes of a distinguished name, by object identifier. An attribute that is
+/// not listed here is written as its numeric object identifier.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -97,8 +98,9 @@ fn identifier(encoded: &[u8]) -> Option<String> {
     Some(text)
 }
 
-/// Returns a value as text, or `None` if Java does not display that type as text. Like JDK 17, this decodes all types
-/// as UTF-8. Later JDKs decode the legacy types correctly, but the results differ only for non-ASCII characters.
+/// Returns an attribute value as text, or `None` if Java does not display its ASN.1 type as text. Like JDK 17, this
+/// decodes all string types as UTF-8. Later JDKs decode the legacy string types correctly, but the results differ only
+/// for non-ASCII characters.
 fn decoded(value: &Any<'_>) -> Option<String> {
     let text = matches!(
         value.tag(),

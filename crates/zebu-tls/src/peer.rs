@@ -13,7 +13,7 @@ impl PeerCertificate {
         Self(der)
     }
 
-    /// Returns the certificate's subject, which is the owner's id in `x509` ACLs.
+    /// Returns the certificate's subject, which identifies its holder in `x509` ACL entries.
     ///
     /// # Errors
     /// Same as [`subject_name`].

@@ -27,8 +27,9 @@ use crate::trust::Role;
 /// Maximum number of intermediate certificates to consider from a peer. Limits how much work a peer can trigger.
 const INTERMEDIATES_MAX: usize = 8;
 
-/// Extensions that [`check`] evaluates. A certificate with any other critical extension is rejected. Policies have no
-/// effect unless a CA requires them: see [`needs_policy`].
+/// The certificate extensions that [`check`] understands. A certificate with any other critical extension is rejected.
+/// Certificate policy extensions are ignored unless a CA in the chain requires a policy, which [`needs_policy`]
+/// detects.
 const KNOWN: [Oid<'static>; 8] = [
     OID_X509_EXT_BASIC_CONSTRAINTS,
     OID_X509_EXT_KEY_USAGE,
@@ -43,7 +44,8 @@ const KNOWN: [Oid<'static>; 8] = [
 /// Why an unusual certificate was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
-    /// The certificate cannot be read, is signed with SHA-1, or may not be used for this purpose.
+    /// The certificate cannot be parsed, is signed with SHA-1, or is not allowed for the peer's role (client or
+    /// server).
     Unsuitable,
     Expired,
     NotValidYet,
@@ -52,9 +54,9 @@ pub(crate) enum Flaw {
 }
 
 /// Rechecks a certificate that the TLS library rejected. The certificate is still valid if it was issued by a trusted
-/// CA, directly or through intermediates sent by the peer. Set `is_ordinary` if the library rejected an extension that
-/// this module evaluates. Without that flag, a certificate is accepted only if it is X.509 version 1, is marked as a
-/// CA, or allows any purpose.
+/// CA, directly or through intermediates sent by the peer. Normally, only three kinds of certificate get this second
+/// chance: X.509 version 1 certificates, CA certificates, and those that allow any purpose. Setting `is_ordinary` lifts
+/// that restriction. Set it if the library objected to an extension that this module can check.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -79,8 +81,8 @@ pub(crate) fn check(
     let mut intermediates = parsed(&intermediates[..intermediates.len().min(INTERMEDIATES_MAX)]);
     intermediates
         .retain(|issuer| check_dates(issuer, now).is_ok() && is_signed_well(issuer) && may_issue_below(issuer));
-    // Partial chains that still need an issuer for their top certificate. The search reaches each intermediate by the
-    // shortest chain first, so it visits each one only once.
+    // Search breadth-first for a chain to a trusted CA. The queue holds partial chains whose top certificate still
+    // needs an issuer. Each intermediate is reached by its shortest chain first, so it needs to be visited only once.
     let mut open = VecDeque::from([Rc::new(Chain {
         certificate,
         below: None,
@@ -198,7 +200,7 @@ fn may_sign_messages(certificate: &X509Certificate<'_>) -> bool {
 /// Source: `sun.security.validator.EndEntityChecker.checkTLSClient` in the JDK.
 pub(crate) fn may_be_client(certificate: &CertificateDer<'_>) -> bool {
     let parsed = x509_parser::parse_x509_certificate(certificate);
-    // If the certificate cannot be parsed here, leave the decision to the library.
+    // If the certificate cannot be parsed here, let the TLS library decide whether to accept it.
     parsed.map_or(true, |(_, certificate)| may_sign_messages(&certificate))
 }
 

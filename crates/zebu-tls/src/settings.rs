@@ -33,8 +33,8 @@ pub struct TlsSettings {
 pub struct StoreFile {
     /// File path (`location`).
     pub path: PathBuf,
-    /// The configured format (`type`). Affects only error messages, because the actual format is detected from the
-    /// file's contents.
+    /// The store format named in the `type` setting. It affects only error messages, because the actual format is
+    /// detected from the file's contents.
     pub format: Option<StoreFormat>,
     /// Where to get the store's password.
     pub password: Password,
@@ -85,9 +85,9 @@ pub enum ClientAuth {
 /// How to treat a peer whose certificate does not match its host name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HostNames {
-    /// Applies to the server's certificate on outgoing connections (`hostnameVerification`).
+    /// How to treat a host name mismatch in the server's certificate, on outgoing connections (`hostnameVerification`).
     pub of_servers: Mismatch,
-    /// Applies to the peer's certificate on incoming connections, from clients or other servers
+    /// How to treat a host name mismatch in the certificate of a connecting client or server
     /// (`clientHostnameVerification`).
     pub of_clients: Mismatch,
 }

@@ -7,7 +7,7 @@ use rustls::{SupportedCipherSuite, SupportedProtocolVersion, Tls12CipherSuite, v
 
 use crate::{TlsError, TlsSettings, Versions};
 
-/// All of the library's cipher suites, with the limit on records per connection removed.
+/// All of the TLS library's cipher suites, modified so that they do not limit the number of TLS records per connection.
 ///
 /// The library closes a TLS 1.2 connection with AES-GCM after 2^24 records, because TLS 1.2 cannot change the keys of a
 /// connection. Java and OpenSSL have no such limit, and a busy connection between servers would reach it within an

@@ -40,10 +40,10 @@ pub(crate) struct Trust {
     certificates: Vec<CertificateDer<'static>>,
     /// CA certificates, which may issue other certificates.
     authorities: Vec<CertificateDer<'static>>,
-    /// The certificates in `authorities`, in the library's format.
+    /// The CA certificates from `authorities`, converted to the TLS library's format.
     roots: RootCertStore,
-    /// Subjects of all trusted certificates. The server sends them, because some clients use them to choose a
-    /// certificate.
+    /// Subject names of all trusted certificates. The server sends these names during the handshake, because some
+    /// clients use them to choose which certificate to present.
     hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     /// Signature algorithms accepted for revocation lists.
@@ -91,8 +91,8 @@ impl Trust {
         })
     }
 
-    /// Decides whether to accept a certificate. If OCSP responders have to be asked, [`Trust::confirm`] completes the
-    /// decision.
+    /// Decides whether to accept a peer's certificate. If OCSP is enabled, acceptance is provisional until
+    /// [`Trust::confirm`] has checked for revocation after the handshake.
     fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -125,13 +125,13 @@ impl Trust {
         match (unusual, self.revocation.is_some() || self.responders.is_some()) {
             (Ok(()), false) => Ok(()),
             (Ok(()), true) if !is_about_revocation(&cause) => Err(refused(Untrusted::Unchecked)),
-            // The library refused the certificate because of its format, without checking anything else. Report the
-            // real problem instead.
+            // The TLS library rejected the certificate only for being a CA or version 1 certificate, and checked
+            // nothing else. Our own check found the real problem, so report that instead.
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // The library objected to an intermediate authority's extended key usage, which is irrelevant. The real
-            // problem is the unknown issuer.
+            // The TLS library objected to an intermediate CA's extended key usage, which Java does not check. Report
+            // the real problem instead: the issuer is unknown.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }
@@ -256,8 +256,9 @@ impl Trust {
         let is_unsuitable =
             |checked: &Result<(), webpki::Error>| checked.as_ref().is_err_and(|cause| !is_about_revocation(cause));
         let mut checked = check(&lists, UnknownStatusPolicy::Deny);
-        // The library uses only the first list whose issuer name matches. After an authority changes its key, several
-        // lists may have that name but be signed with different keys. Drop the lists signed with the wrong key.
+        // The TLS library uses only the first revocation list whose issuer name matches. After a CA changes its key,
+        // several lists may have the same issuer name but be signed with different keys. Drop the lists signed with the
+        // wrong key, and check again.
         if is_unsuitable(&checked) && verify(None).is_ok() {
             lists.retain(|list| !is_unsuitable(&check(&[*list], UnknownStatusPolicy::Allow)));
             checked = check(&lists, UnknownStatusPolicy::Deny);
@@ -336,8 +337,8 @@ pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
     /// Whether a client has to present a certificate.
     pub(crate) is_required: bool,
-    /// The server's names and addresses. Its certificate must contain at least one of them. `None` if names are not
-    /// compared.
+    /// Expected host names and addresses of the server being connected to. Its certificate must contain at least one of
+    /// them. `None` if host names are not verified.
     pub(crate) names: Option<Vec<String>>,
 }
 
@@ -418,11 +419,12 @@ impl ServerCertVerifier for Verifier {
 #[derive(Debug)]
 enum Untrusted {
     Chain(webpki::Error),
-    /// The TLS library cannot handle the certificate, and the fallback check in `plain_form` found this flaw.
+    /// The TLS library rejected the certificate, and our more lenient check in `plain_form` also rejected it, for this
+    /// reason.
     Unusual(Flaw),
     /// The client's certificate does not allow its key to be used for signatures.
     KeyUsage,
-    /// The settings require a revocation check, but this certificate cannot be checked.
+    /// The settings require a revocation check, but the check cannot be performed on this certificate.
     Unchecked,
     /// An OCSP responder reported the certificate as revoked.
     Revoked {

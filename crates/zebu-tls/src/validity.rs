@@ -7,7 +7,7 @@ use x509_parser::time::ASN1Time;
 
 use crate::names::InvalidCertificate;
 
-/// A certificate this close to expiry counts as [`Lifetime::EndsSoon`].
+/// A certificate that expires within this duration is reported as [`Lifetime::EndsSoon`].
 const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// A certificate's validity period.

@@ -20,7 +20,7 @@ use zebu_tls::{Password, StoreFile, TlsContext, TlsError, TlsSettings, Use};
 
 const NO_LIST: &str = "there is no revocation list of the certificate's authority, or none yet (crl)";
 const REVOKED: &str = "the certificate was revoked by its authority";
-/// An expiry year far enough in the future that a revocation list is still valid.
+/// A year far enough in the future that a revocation list expiring then is still valid.
 const LATER: i32 = 2120;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -129,7 +129,7 @@ impl Setup {
             .await
     }
 
-    /// Like [`Setup::connect`], but with the certificate in a key store.
+    /// Like [`Setup::connect`], but the client uses the certificate from the given key store instead of a new one.
     async fn connect_with(&self, server: &TlsContext, key_store: PathBuf) -> String {
         let settings = TlsSettings {
             key_store: store(key_store),

@@ -51,7 +51,8 @@ const PARENTS: usize = 1000;
 const ROUNDS: usize = 25;
 const BATCH: usize = 20_000;
 
-/// A minimal standalone server: only the tree and the transactions in flight.
+/// A minimal stand-in for a standalone server. It has only the tree and the transactions that are prepared but not yet
+/// applied.
 struct Server {
     tree: Tree,
     pending: Pending,
@@ -116,8 +117,8 @@ fn processor_ns() -> u64 {
     schedstat.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0)
 }
 
-/// Prints the best time per element over several rounds. Does nothing if the command line selects a different
-/// measurement.
+/// Runs a benchmark for several rounds and prints the best time per item. Does nothing if the command line selects a
+/// different benchmark.
 fn best(label: &str, mut round: impl FnMut(usize)) {
     if std::env::args().nth(2).is_some_and(|part| !label.contains(&part)) {
         return;

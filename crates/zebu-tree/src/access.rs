@@ -27,7 +27,7 @@ pub const SASL: &str = "sasl";
 /// ACL scheme for certificate subjects.
 pub const X509: &str = "x509";
 
-/// The SASL user who matches every `sasl` entry in an ACL.
+/// Name of the SASL superuser. A client with this name matches every `sasl` entry in an ACL.
 pub(crate) const SASL_SUPER: &str = "super";
 /// The scheme that matches every client.
 pub(crate) const WORLD: &str = "world";
@@ -330,8 +330,8 @@ mod tests {
         );
     }
 
-    /// The expected results come from a Java server, with and without `SASLAuthenticationProvider`, and with
-    /// `letAnySaslUserDoX=any`.
+    /// The expected results were observed on a Java server in three setups: without `SASLAuthenticationProvider`, with
+    /// it, and with `letAnySaslUserDoX=any`.
     #[test]
     fn sasl_entries_are_valid_and_match_with_the_provider() {
         let without = Settings::default();

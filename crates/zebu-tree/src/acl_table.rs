@@ -76,12 +76,14 @@ impl AclTable {
         }
     }
 
-    /// Returns the id of an ACL, if any node uses it. Does not apply to the open ACL.
+    /// Returns the id of an ACL, if any node uses it. The open ACL, which allows everything, is not tracked and cannot
+    /// be looked up here.
     pub(crate) fn number_of(&self, list: &AclList) -> Option<u32> {
         self.by_list.get(list).copied()
     }
 
-    /// Returns the number of nodes using this ACL. Does not apply to the open ACL.
+    /// Returns the number of nodes that use this ACL. Nodes with the open ACL, which allows everything, are not
+    /// counted.
     pub(crate) fn nodes_with(&self, list: &AclList) -> usize {
         let entry = self
             .number_of(list)

@@ -12,7 +12,7 @@ use crate::node::{Content, ROOT, Slot};
 use crate::tree::{QUOTA, Tree, digest_prefix};
 use crate::{Rights, digest, quota};
 
-/// The tree digest is added to the digest log at every zxid that is a multiple of this interval.
+/// How often the tree digest is recorded in the log of recent digests: at every zxid that is a multiple of this number.
 const DIGEST_LOG_INTERVAL: i64 = 128;
 /// Maximum number of digests in the digest log.
 const DIGEST_LOG_LIMIT: usize = 1024;
@@ -30,12 +30,12 @@ pub enum Change {
 
 /// Receives each change that a transaction makes to the tree, while the transaction is applied.
 pub trait Changes {
-    /// The node's ACL and its parent's ACL determine which clients may be notified. `parent_acl` is `None` for
-    /// [`Change::DataChanged`].
+    /// Reports one change to the node at `path`. The node's ACL and its parent's ACL determine which watching clients
+    /// may be notified. `parent_acl` is `None` for [`Change::DataChanged`].
     fn change(&mut self, change: Change, path: &str, acl: &Rights, parent_acl: Option<&Rights>);
 }
 
-/// Ignores the changes. Used for replay, and by learners during synchronization.
+/// Discards all change notifications. Used when replaying the log, and while a learner synchronizes with its leader.
 impl Changes for () {
     fn change(&mut self, _: Change, _: &str, _: &Rights, _: Option<&Rights>) {}
 }
@@ -136,7 +136,8 @@ impl Tree {
         Outcome::Stat(stat.to_stat(create.data.len(), 0, self.settings.owner_rules))
     }
 
-    /// Resets an existing node as if this transaction had just created it.
+    /// Handles a create transaction for a path that already exists, by resetting the node as if it had just been
+    /// created.
     ///
     /// The leader prepares a create only if the path does not exist. If it does exist, the create is being replayed
     /// onto a later state of the tree. The existing node was created by this transaction or a later one, and the rest
@@ -296,7 +297,7 @@ impl Tree {
         };
         let Some(slot) = self.find(&stats_path) else { return };
         let mut usage = quota::Track::parse(self.nodes.data(slot).as_bytes());
-        // Clients can write arbitrary numbers into this node, so the sums can overflow.
+        // Use wrapping addition, because clients can write arbitrary numbers into the `zookeeper_stats` node.
         usage.count = usage.count.wrapping_add(count);
         usage.bytes = usage.bytes.wrapping_add(bytes);
         self.write_usage(&stats_path, slot, &usage);
@@ -321,7 +322,7 @@ impl Tree {
         let Some(top) = self.find(QUOTA) else { return };
         let limits = self.subtree(top).filter(|slot| self.nodes.name(*slot) == quota::LIMITS);
         let limited: BTreeSet<String> = limits.map(|slot| self.path_of(self.nodes.parent(slot))).collect();
-        // Process descendants first, so that their ancestors' sizes can be computed from cached values.
+        // Process nested quotas first. Their subtree sizes are then cached, and can be reused for the enclosing quotas.
         for parent in limited.into_iter().rev() {
             if let Some(limited) = quota::limited_path(&parent) {
                 self.quotas.add(limited);
@@ -444,7 +445,7 @@ impl Tree {
         self.acls.release(old);
     }
 
-    /// Updates the cached sizes of `slot` and its ancestors after the number of nodes or bytes has changed.
+    /// Adds `count` nodes and `bytes` bytes to the cached subtree sizes of the node in `slot` and of its ancestors.
     fn resize(&mut self, slot: Slot, count: i64, bytes: i64) {
         if self.sizes.is_empty() || (count, bytes) == (0, 0) {
             return;

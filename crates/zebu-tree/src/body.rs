@@ -1,5 +1,5 @@
-//! The packed form of a node. Fields that still have their initial values are omitted, and numbers take only as many
-//! bytes as they need.
+//! The compact binary encoding of a node. Fields that still have their initial values are omitted, and numbers take
+//! only as many bytes as they need.
 //!
 //! | part | bytes | present if |
 //! |---|---|---|
@@ -52,8 +52,9 @@ pub(crate) struct Body<'a> {
     pub(crate) name: &'a [u8],
     pub(crate) stat: StatPersisted,
     pub(crate) children: Children,
-    /// CRC-32 of the path and data; see [`digest::prefix`](crate::digest::prefix). Cached for nodes with long data, and
-    /// for nodes that are likely to change again: those that have ever had children, and those whose data was set.
+    /// CRC-32 of the node's path and data, as computed by [`digest::prefix`](crate::digest::prefix). It is cached for
+    /// nodes with long data. It is also cached for nodes that are likely to change again: those that have ever had
+    /// children, and those whose data was updated.
     pub(crate) prefix: Option<u32>,
     /// Id of the ACL in the [`AclTable`](crate::acl_table::AclTable).
     pub(crate) acl: u32,
@@ -174,7 +175,8 @@ impl<'a> Body<'a> {
         }
     }
 
-    /// Decodes only the id of the node's ACL. For the open ACL, which most nodes have, the flags are enough.
+    /// Decodes only the id of the node's ACL. Most nodes have the open ACL, which can be recognized from the flags byte
+    /// without decoding the rest.
     pub(crate) fn decode_acl(bytes: &'a [u8]) -> u32 {
         match bytes[0] & CLOSED {
             0 => OPEN,
@@ -193,8 +195,8 @@ impl<'a> Body<'a> {
         Children::from_raw(rest.int(), rest.int(), flags & CHILDREN_IN_TABLE != 0)
     }
 
-    /// Overwrites the child fields of a packed node, which must already contain these fields. This is much faster than
-    /// decoding the node and encoding it again.
+    /// Overwrites the fields that describe a node's children, directly in the encoded node. The encoding must already
+    /// contain these fields. This is much faster than decoding the node and encoding it again.
     pub(crate) fn overwrite_children(bytes: &mut [u8], children: Children) {
         debug_assert!(bytes[0] & HAS_CHILDREN != 0 && children != Children::None);
         match children {
@@ -383,7 +385,8 @@ mod tests {
             data: Stored::Long { value: 5, prefix: 6 },
         };
         check(&odd, 1 + 24 + 302 + 17 + 17 + 5 + 4 + 1 + 8 + 5 + 8);
-        // Fields are stored in groups. If a single field differs from its initial value, its whole group is stored.
+        // Optional fields are encoded in groups, such as `mzxid`, `mtime` and `version`. If one field differs from its
+        // initial value, its whole group is encoded.
         let change = |change: fn(&mut StatPersisted)| {
             let mut stat = fresh.stat;
             change(&mut stat);

@@ -1,4 +1,5 @@
-//! A node's children: a single linked list (a chain) if there are few, or a hash table of chains if there are many.
+//! Stores a node's children: in one linked list (a chain) if there are few, or in a hash table of chains if there are
+//! many.
 //!
 //! Chains are linked directly through the children's slots. A table has about as many chains as the parent has
 //! children. It grows and shrinks by one chain at a time (linear hashing, Litwin 1980), so no single insertion is slow,
@@ -8,9 +9,9 @@ use alloc::vec::Vec;
 
 use crate::node::{NONE, Slot, Slots};
 
-/// Maximum number of children in a single chain. A parent with more children gets a hash table.
+/// Maximum number of children kept in a single linked list. A parent with more children gets a hash table.
 const CHAIN_MAX: u32 = 8;
-/// Minimum number of children in a hash table. Below this, the table is converted back to a single chain.
+/// Minimum number of children kept in a hash table. With fewer, the table is converted back to a single linked list.
 const TABLE_MIN: u32 = 4;
 
 /// The children of a node.
@@ -37,7 +38,8 @@ impl Children {
         }
     }
 
-    /// Returns the chain's first slot or the table's index, followed by the number of children.
+    /// Converts this value into two integers for storage. The first locates the children: it is the slot of the first
+    /// child, or the index of their hash table. The second is the number of children.
     pub(crate) const fn to_raw(self) -> (u32, u32) {
         match self {
             Self::None => (NONE, 0),
@@ -62,14 +64,15 @@ pub(crate) struct Tables {
     vacant: Vec<u32>,
 }
 
-/// The first slot of each chain. The hash of a child's name selects its chain.
+/// The hash buckets. Each is a linked list (a chain) of children, represented by the slot of its first child. The hash
+/// of a child's name selects its bucket.
 #[derive(Default)]
 struct Table {
     chains: Vec<Slot>,
 }
 
 impl Tables {
-    /// Returns the first slot of the chain for this hash, or [`NONE`].
+    /// Returns the slot of the first child in the bucket for this hash, or [`NONE`] if the bucket is empty.
     pub(crate) fn chain(&self, children: Children, hash: u32) -> Slot {
         match children {
             Children::None => NONE,
@@ -102,7 +105,8 @@ impl Tables {
         }
     }
 
-    /// Adds a child whose slot is not in a chain yet. Returns the parent's new [`Children`].
+    /// Adds a node to its parent's children. The node must not be linked into any child list yet. Returns the parent's
+    /// new [`Children`].
     pub(crate) fn insert(&mut self, children: Children, slots: &mut Slots, slot: Slot) -> Children {
         match children {
             Children::None => {
@@ -173,7 +177,8 @@ impl Tables {
         }
     }
 
-    /// Moves a chain of `count` slots into a new table. Returns the table's index.
+    /// Moves `count` children from the linked list starting at `first` into a new hash table. Returns the table's
+    /// index.
     fn new_table(&mut self, slots: &mut Slots, first: Slot, count: u32) -> u32 {
         let mut table = Table::default();
         table.chains.resize(count as usize, NONE);
@@ -197,7 +202,8 @@ impl Tables {
 }
 
 impl Table {
-    /// Returns the chain index for a hash. Uses the hash's low bits, or one bit fewer if that chain does not exist yet.
+    /// Returns the index of the hash bucket (chain) for `hash`. The index is taken from the low bits of the hash. If
+    /// the table has not grown to that index yet, one bit fewer is used.
     fn place(&self, hash: u32) -> usize {
         let chains = self.chains.len();
         let mask = chains.next_power_of_two() - 1;
@@ -216,7 +222,8 @@ impl Table {
         link.next = core::mem::replace(&mut self.chains[place], slot);
     }
 
-    /// Adds a chain by splitting an existing one and moving over the slots that now belong in the new chain.
+    /// Grows the table by one bucket (chain), by splitting an existing bucket and moving the children that now hash to
+    /// the new one.
     fn grow(&mut self, slots: &mut Slots) {
         if self.chains.len() == self.chains.capacity() {
             self.chains.reserve_exact(self.chains.len() / 8 + 4);
@@ -231,7 +238,7 @@ impl Table {
         }
     }
 
-    /// Removes the last chain, merging its slots back into the chain it was split from.
+    /// Shrinks the table by one bucket (chain), by merging the last bucket back into the one it was split from.
     fn shrink(&mut self, slots: &mut Slots) {
         let mut at = self.chains.pop().unwrap_or(NONE);
         while at != NONE {
@@ -244,13 +251,13 @@ impl Table {
         }
     }
 
-    /// Returns the index of the chain that is split to fill the new chain at index `place`. The result is `place`
-    /// without its highest set bit.
+    /// Returns the index of the existing chain that is split in two when the table grows to include index `place`. This
+    /// is `place` with its highest set bit cleared.
     const fn folded(&self, place: usize) -> usize {
         place & !(1 << place.ilog2())
     }
 
-    /// Joins all chains into one and returns its first slot, leaving the table empty.
+    /// Joins all buckets into one linked list and returns the slot of its first child. Leaves the table empty.
     fn join(&mut self, slots: &mut Slots) -> Slot {
         let mut first = NONE;
         for chain in core::mem::take(&mut self.chains) {

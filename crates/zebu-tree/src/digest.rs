@@ -42,7 +42,7 @@ pub(crate) fn prefix_of_bytes(path: &[u8], data: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Computes the digest of a node from its [`prefix`] and its metadata.
+/// Computes a node's digest from its metadata and the CRC-32 of its path and data ([`prefix`]).
 pub(crate) fn node(prefix: u32, stat: &StatPersisted) -> u64 {
     let mut hasher = Hasher::new_with_initial(prefix);
     hasher.update(&stat.digest_block());

@@ -8,7 +8,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 const PAGE_BYTES: usize = 16 * 1024;
-/// Smallest block size. Any smaller, and a page would hold more blocks than the index in a [`Block`] can address.
+/// Smallest block size. With smaller blocks, a page would hold more of them than a [`Block`] id can address.
 const BLOCK_BYTES_MIN: usize = PAGE_BYTES >> BLOCK_BITS;
 /// Largest block size within a page. Larger blocks are allocated separately.
 const BLOCK_BYTES_MAX: usize = 2048;
@@ -45,7 +45,8 @@ pub(crate) struct Heap {
 }
 
 struct Page {
-    /// The page's blocks, up to the last one ever used. A free block starts with the index of the next free block.
+    /// Storage for the page's blocks. It extends only as far as the last block ever allocated. Free blocks form a
+    /// linked list: each starts with the index of the next.
     bytes: Vec<u8>,
     class: u8,
     free: u16,
@@ -142,8 +143,8 @@ impl Heap {
             page.place = number(self.roomy[class].len());
             self.roomy[class].push(number(at));
         }
-        // Keep the last page of each block size. Otherwise, repeatedly adding and removing a single block would
-        // allocate a page each time.
+        // Free an empty page, unless it is the only page of its block size with free space. Without this exception,
+        // repeatedly adding and removing a single block would allocate a page each time.
         if is_empty && self.roomy[class].len() > 1 {
             self.unlist(at);
             self.pages[at].bytes = Vec::new();

@@ -1,13 +1,13 @@
-//! Handles TTL nodes that the server's settings prevent it from recognizing.
+//! Handles TTL nodes that the server does not recognize as TTL nodes because of its settings.
 //!
 //! A TTL node's owner field holds its TTL. Without `extendedTypesEnabled`, a server reads this field as a session id,
 //! so the node looks like an ephemeral node whose session is gone. Without `emulate353TTLNodes`, the same happens to
 //! TTL nodes in the 3.5.3 format.
 //!
 //! Java ZooKeeper deletes such nodes when it starts serving clients (`ZooKeeperServer.loadData`). Zebu keeps them, and
-//! restores them from snapshots, for two reasons. First, they may have children. Second, Java servers take the setting
-//! from the command line, so it is easily lost, for example during a migration. The nodes do not expire until the
-//! setting is re-enabled.
+//! restores them from snapshots, for two reasons. First, they may have children. Second, Java servers take these
+//! settings from the command line, so they are easily lost, for example during a migration. The nodes do not expire
+//! until the missing setting is enabled again.
 
 use zebu_proto::{Owner, OwnerRules, SessionId};
 

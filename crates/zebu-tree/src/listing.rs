@@ -1,9 +1,10 @@
 //! Reads long child lists incrementally while the tree changes.
 //!
-//! Reading two million names at once would block writers for too long, so a listing reads them in batches, and the
-//! caller releases the tree lock between batches. The names are stored in pages, one per range of adjacent slots. The
-//! tree counts node insertions and removals for each group of 1024 slots, and a page is reread if its count has
-//! changed. Once all pages are up to date at the same time, the list is a consistent view of the tree at that moment.
+//! Reading two million names at once would block writers for too long, so they are read in batches, and the caller
+//! releases the tree lock between batches. Every node occupies a numbered slot in the tree's storage. The names are
+//! collected in pages, one per range of adjacent slots. The tree counts node insertions and removals for each group of
+//! 1024 slots, and a page is reread if its count has changed. Once all pages are up to date at the same time, the list
+//! is a consistent view of the tree at that moment.
 //!
 //! Nodes in neighbouring slots were mostly created one after the other, so their blocks are also close together in
 //! memory. Reading in slot order is therefore several times faster than following the links between children.
@@ -16,11 +17,11 @@ use zebu_proto::jute::Write;
 use crate::node::{Nodes, ROOT, Slot};
 use crate::tree::NodeView;
 
-/// Target number of children per page. Larger pages would take longer to reread after a change; with smaller ones, a
-/// long list would need too many pages.
+/// Target number of child names per page, the unit that is reread after a change. Larger pages would take longer to
+/// reread. With smaller ones, a long child list would need too many pages.
 const PAGE_CHILDREN: usize = 2048;
-/// Maximum number of slot groups (1024 slots each) that a page covers. If a parent's children are spread thinly over a
-/// large tree, filling one page would otherwise mean scanning a very large number of slots.
+/// Maximum range of node slots that one page of names covers, in groups of 1024 slots. Without this limit, filling one
+/// page could mean scanning a very large number of slots, if a parent's children are spread thinly over a large tree.
 const PAGE_GROUPS_MAX: usize = 64;
 /// Cost of reading one name, as a multiple of the cost of examining one slot.
 const NAME_COST: usize = 8;
@@ -31,25 +32,26 @@ pub struct Listing {
     /// Number of slot groups per page.
     page_groups: usize,
     pages: Vec<Page>,
-    /// Initial value of `portion`, the number of slots to examine in each [`Listing::update`]. `portion` grows while
-    /// the list changes faster than it is read.
+    /// Initial value of the `portion` field, which limits how many node slots one call to [`Listing::update`] examines.
+    /// That limit is raised if the child list changes faster than it can be read.
     portion_min: usize,
     portion: usize,
-    /// Number of pages read since the list was last complete.
+    /// Number of pages read since the child list was last complete or the batch size was last doubled.
     read: usize,
 }
 
 #[derive(Default)]
 struct Page {
-    /// How many insertions and removals the page's slots had seen when the page was last read; `None` before the first
-    /// read.
+    /// Detects whether the page is stale: the count of node insertions and removals in its range of slots at the time
+    /// it was last read. `None` before the first read.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,
 }
 
 impl Listing {
-    /// Creates an empty list. Each [`Listing::update`] examines about `portion` slots, at about 2 ns per slot.
+    /// Creates an empty child list. `portion` is the batch size: each call to [`Listing::update`] examines about that
+    /// many node slots, at about 2 ns per slot.
     #[must_use]
     pub const fn new(portion: usize) -> Self {
         Self {
@@ -87,8 +89,8 @@ impl Listing {
             left = left.saturating_sub(cost);
             self.read += 1;
             if self.read > 2 * pages {
-                // The list is changing faster than it can be read. Larger batches make writers wait a little longer,
-                // but guarantee that the read finishes.
+                // The child list is changing faster than it can be read, so double the batch size. Writers then wait a
+                // little longer, but the read is guaranteed to finish.
                 self.portion *= 2;
                 self.read = 0;
             }
@@ -110,8 +112,8 @@ impl Listing {
     /// Appends the names, each preceded by its length.
     pub fn encode(&self, out: &mut impl Write) {
         for page in self.pages.iter().filter(|page| !page.names.is_empty()) {
-            // Charge the page to the reply's memory use. The page is not part of the tree, and the reply keeps it alive
-            // even after the list has changed.
+            // Count these names towards the reply's memory use. They are a copy that is not part of the tree, and the
+            // reply keeps that copy alive even after the node's children have changed.
             out.put_counted(&page.names);
         }
     }
@@ -123,7 +125,8 @@ impl Listing {
     }
 }
 
-/// Reads the names of `parent`'s children in the given slot groups. Returns the names, and the cost of reading them.
+/// Scans the given groups of node slots for children of `parent`. Returns their encoded names, and an estimate of the
+/// work done, measured in slots examined.
 fn read_page(nodes: &Nodes, parent: Slot, groups: core::ops::Range<usize>) -> (Value, usize) {
     let mut names = Vec::new();
     let mut cost = 0;
@@ -138,6 +141,6 @@ fn read_page(nodes: &Nodes, parent: Slot, groups: core::ops::Range<usize>) -> (V
     (Value::from(&names[..]), cost)
 }
 
-/// Maximum number of children to list in one step, instead of in batches with a [`Listing`]. Reading that many names
-/// takes about a millisecond.
+/// Maximum number of children whose names are read all at once, which takes about a millisecond. Longer child lists are
+/// read in batches with a [`Listing`].
 pub const LONG_LIST: u32 = 8192;

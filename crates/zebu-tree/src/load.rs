@@ -44,7 +44,8 @@ pub(crate) fn unknown_acl() -> AclList {
     AclList::new(alloc::vec![Acl::new(Perms(0), "world", "unknown")])
 }
 
-/// Builds a tree from the sections of a snapshot. Add the sections in the order in which they appear.
+/// Builds a tree from the contents of a snapshot. Add the sessions, ACLs and nodes in the order in which they appear in
+/// the snapshot.
 pub struct Loader {
     tree: Tree,
     acls: SeededMap<i64, AclList>,
@@ -177,7 +178,8 @@ mod tests {
             (&["", "/a", "/a"], LoadError::Twice { path: "/a".into() }),
             (&["", "/a/b"], LoadError::NoParent { path: "/a/b".into() }),
             (&["", "a"], LoadError::NoParent { path: "a".into() }),
-            // Regression test: `//a` was loaded as a child of the root, with the digest of a different path.
+            // Regression test: the invalid path `//a` was loaded as a child of the root, so its digest was computed
+            // from a path other than the one it ended up with.
             (&["", "//a"], LoadError::NoParent { path: "//a".into() }),
         ] {
             assert_eq!(load(paths).err(), Some(error), "{paths:?}");

@@ -1,4 +1,5 @@
-//! Node storage. Each node has a 16-byte slot, plus a block that holds its remaining properties in packed form.
+//! Node storage. Each node has a numbered 16-byte entry, called its slot, that records its position in the tree. Its
+//! other properties are encoded in a separate block of memory.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -59,7 +60,7 @@ impl Nodes {
         }
     }
 
-    /// Returns the number of slots ever used, which is an exclusive upper bound on slot numbers.
+    /// Returns one more than the highest slot number that has ever held a node.
     pub(crate) fn end(&self) -> Slot {
         self.slots.end()
     }
@@ -69,8 +70,9 @@ impl Nodes {
         self.slots.used
     }
 
-    /// Returns the number of nodes below `top`. One pass over the slots after `top` is enough, because parents precede
-    /// their children. It is fast, because the slots are contiguous in memory.
+    /// Returns the number of descendants of the node in slot `top`. A child always has a higher slot number than its
+    /// parent, so one pass over the slots after `top` finds them all. The pass is fast, because slots are contiguous in
+    /// memory.
     pub(crate) fn count_below(&self, top: Slot) -> usize {
         const BITS: u32 = u64::BITS;
         // One bit per slot, starting at `top`. The bit is set for `top` and for each of its descendants.
@@ -327,7 +329,8 @@ impl Nodes {
         self.scratch = bytes;
     }
 
-    /// Stores long data outside the node's block. Returns where the data is kept.
+    /// Decides where a node's data is stored, and returns that location. Short data stays inline in the node. Long data
+    /// is added to a separate table.
     fn store(&mut self, data: ValueRef<'_>, prefix: u32) -> Kept {
         if data.len() > SHORT_BYTES_MAX {
             let value = self.values.insert(data.to_value());
@@ -409,7 +412,7 @@ impl Link {
     };
 }
 
-/// Number of slots allocated together as one chunk. Adding a chunk does not move the existing slots.
+/// Number of node slots per allocation (chunk). The storage grows one chunk at a time, so existing slots never move.
 const CHUNK: usize = 1024;
 /// Number of slots in a group. Node insertions and removals are counted per group.
 pub(crate) const GROUP: usize = CHUNK;
@@ -421,7 +424,7 @@ pub(crate) const GROUP: usize = CHUNK;
 #[derive(Default)]
 pub(crate) struct Slots {
     chunks: Vec<Vec<Link>>,
-    /// Count of node insertions and removals in each chunk of slots.
+    /// For each group of consecutive slots, how many times a node has been inserted or removed there.
     changes: Vec<u64>,
     free: BTreeSet<Slot>,
     used: usize,
@@ -470,8 +473,8 @@ impl Slots {
     }
 
     fn vacancy(&self, parent: Slot) -> Slot {
-        // Use the lowest free slot after the parent's, or a new slot if there is none. This bounds the number of slots
-        // by the tree's peak node count times its depth.
+        // Use the lowest free slot whose number is higher than the parent's, or a new slot if there is none. This way,
+        // the number of slots never exceeds the tree's peak node count multiplied by its depth.
         match self.free.range(parent.saturating_add(1)..).next() {
             Some(&free) => free,
             None => self.end(),

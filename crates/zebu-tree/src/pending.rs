@@ -50,15 +50,16 @@ pub struct Pending {
     owner_rules: OwnerRules,
     /// References to the entries of `records`, oldest first. Some entries may since have been replaced or removed.
     order: VecDeque<Place>,
-    /// For each session, the path hashes of its ephemeral nodes created or changed by prepared transactions, oldest
-    /// first. Sessions without such nodes have no entry.
+    /// For each session, the ephemeral nodes that prepared transactions create or change, oldest first. Each node is
+    /// identified by the hash of its path. Sessions without such nodes have no entry.
     owned: SeededMap<SessionId, VecDeque<u64>>,
     /// Zxid of the last applied transaction, as reported to [`Pending::applied`].
     applied: Zxid,
     /// Tree digest after the last prepared transaction.
     digest: u64,
     undo: Undo,
-    /// How many more bytes this request's ACLs may grow by when `auth` entries are expanded to the client's identities.
+    /// Remaining byte budget for expanding the ACLs in the current request. Each `auth` entry is replaced with the
+    /// client's identities, which makes the transaction larger.
     room: usize,
     /// Initial value of `room` for each request.
     room_max: usize,
@@ -92,13 +93,14 @@ struct NodeState {
     children: u32,
     data_len: usize,
     digest_prefix: u32,
-    /// The node's contribution to the tree digest. `None` until [`Pending::count_in`] has computed it.
+    /// The node's contribution to the tree digest. `None` until it has been computed and added to the digest by
+    /// [`Pending::count_in`].
     digest: Option<u64>,
 }
 
 impl NodeState {
-    /// Accounts for a child created by transaction `zxid`. If the new `cversion` has wrapped around, the node keeps its
-    /// old, higher value, because applying a transaction never lowers it.
+    /// Updates this parent's state for a child created by transaction `zxid`. If the new `cversion` has wrapped around,
+    /// the parent keeps its old, higher value, because applying a transaction never lowers it.
     fn add_child(&mut self, zxid: Zxid, cversion: i32) {
         if cversion > self.stat.cversion {
             self.stat.cversion = cversion;
@@ -132,7 +134,7 @@ struct Undo {
     digest: u64,
 }
 
-/// A record that the current request has added or changed.
+/// Undo information for one pending node change that the current request has added or overwritten.
 struct Replaced {
     path: Arc<str>,
     /// Hash of the path.
@@ -335,14 +337,15 @@ impl Pending {
         }
     }
 
-    /// Undoes all changes after the first `mark` entries of `self.undo.replaced`. Stale entries in `order` and `owned`
-    /// are harmless: they now refer to an earlier record, or to none.
+    /// Undoes the most recent changes, until only `mark` entries remain in `self.undo.replaced`. The `order` and
+    /// `owned` queues are not cleaned up. Their leftover entries are harmless, because each refers either to an earlier
+    /// record or to no record.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
             let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
                 break;
             };
-            // Do not restore a record whose transaction has already been applied.
+            // Do not bring back an earlier pending change if its transaction has been applied in the meantime.
             let before = before.filter(|(zxid, _)| *zxid > self.applied);
             if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
                 match before {
@@ -504,7 +507,8 @@ impl Pending {
         let path = deletable(path)?;
         let node = self.node(tree, path).ok_or(ErrorCode::NoNode)?;
         check(node.children == 0, ErrorCode::NotEmpty)?;
-        // The node may have been replaced or written to since it was selected for removal.
+        // Check again that the node is a container or an expired TTL node. It may have been replaced or written to
+        // since it was selected for removal.
         let is_still_over = match self.owner_rules.owner(node.stat.ephemeral_owner) {
             Owner::Container => true,
             Owner::Ttl(ttl_ms) => context.time.0.saturating_sub(node.stat.mtime) > ttl_ms,

@@ -19,8 +19,8 @@ pub const STATS: &str = "zookeeper_stats";
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
 
-/// Returns the path of the subtree governed by the quota nodes under `parent`; empty for the root. Returns `None` if
-/// quota nodes under `parent` have no effect.
+/// Returns the path that a quota applies to, given the `parent` of its `zookeeper_limits` and `zookeeper_stats` nodes.
+/// The root is returned as an empty path. Returns `None` if such nodes have no effect under `parent`.
 ///
 /// Java ZooKeeper checks only the path prefix, so quota nodes under `/zookeeper/quotaX` also count, and apply to `X`.
 pub(crate) fn limited_path(parent: &str) -> Option<&str> {
@@ -31,10 +31,11 @@ pub(crate) fn limited_path(parent: &str) -> Option<&str> {
 /// Returns whether a node with this path crashes Java servers. They crash when they apply the node's creation or
 /// deletion, or load a snapshot that contains the node, and again at each restart.
 ///
-/// For every `zookeeper_limits` node whose path begins with `/zookeeper`, Java servers derive the limited path by
-/// cutting 16 characters (the length of `/zookeeper/quota`) off the start of the parent's path. This fails if the
-/// parent's path is shorter than that. In release 3.5, it also fails if the remainder contains no slash. When loading a
-/// snapshot, Java servers ignore everything after the first path component that begins with `zookeeper_limits`.
+/// For every `zookeeper_limits` node whose path begins with `/zookeeper`, Java servers derive the path that the quota
+/// applies to by cutting 16 characters (the length of `/zookeeper/quota`) off the start of the parent's path. This
+/// fails if the parent's path is shorter than that. In release 3.5, it also fails if the remainder contains no slash.
+/// When loading a snapshot, Java servers ignore everything after the first path component that begins with
+/// `zookeeper_limits`.
 ///
 /// Source: `DataTree.createNode`, `deleteNode`, `traverseNode`, `Quotas.trimQuotaPath`, `PathTrie`.
 #[must_use]
@@ -53,9 +54,9 @@ pub fn is_fatal(path: &str) -> bool {
     !limited.any(|char| char == '/') || begins_with_limits()
 }
 
-/// Returns the data to store when a client creates `path` with `data`, or `None` to store `data` unchanged; see
-/// [`readable`]. The data of a new `zookeeper_stats` node does not matter: applying the transaction replaces it with
-/// the current usage.
+/// Like [`readable`], but for a node that is being created: returns replacement data that all Java servers can parse,
+/// or `None` to store `data` unchanged. A new `zookeeper_stats` node needs no replacement, because applying the
+/// transaction overwrites its data with the current usage.
 #[must_use]
 pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
     if path.ends_with(STATS) {

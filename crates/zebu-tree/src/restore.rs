@@ -27,7 +27,7 @@ use crate::node::{GROUP, NONE, ROOT, Slot};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Tree, is_too_deep, quota};
 
-/// Bytes of data compared per call to [`Restoration::compare`]. This takes about a millisecond.
+/// Amount of node data, in bytes, that one call to [`Restoration::compare`] compares. This takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of changes per transaction, and the approximate maximum transaction size in bytes. The size is
 /// exceeded only for a single large node.
@@ -52,8 +52,8 @@ const ACL: u8 = 1 << 2;
 const COUNTER: u8 = 1 << 3;
 /// The node is ephemeral or below an ephemeral node, so it is not restored.
 const LEFT_OUT: u8 = 1 << 4;
-/// The node is below [`QUOTA`]. These nodes are created first, so that the server tracks usage incrementally as it
-/// creates the other nodes. Otherwise, it would have to scan whole subtrees at once.
+/// The node is part of the quota definitions below [`QUOTA`]. These nodes are created first, so that the server can
+/// update each quota's usage as the other nodes are created. Otherwise, it would have to scan whole subtrees at once.
 const LIMITS: u8 = 1 << 5;
 /// The node is a quota's `zookeeper_stats` node, or is below one. It is created after the quota's limits.
 const USAGE: u8 = 1 << 6;
@@ -61,14 +61,15 @@ const USAGE: u8 = 1 << 6;
 /// Flags that depend only on the snapshot, so they do not change when the trees are compared again.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
-/// Node creation order: first nodes flagged `LIMITS`, then those flagged `USAGE`, then the rest.
+/// The order in which nodes are created, by flag: first quota definitions (`LIMITS`), then quota usage nodes (`USAGE`),
+/// then all other nodes.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
 /// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unfit {
-    /// One of the server's own nodes is missing, or is not a persistent node.
+    /// A built-in node, such as `/zookeeper`, is missing or is not persistent.
     #[error("the node {path} is not persistent")]
     System {
         /// The node.
@@ -122,8 +123,8 @@ pub struct Restoration {
     /// The node that holds the ensemble configuration.
     config: Option<Slot>,
     left_out: usize,
-    /// Id of the placeholder for ACLs that are missing from the snapshot. If a node with this placeholder already
-    /// exists in the current tree, it keeps its current ACL.
+    /// Id of the placeholder ACL, which a snapshot node gets if its real ACL is missing from the snapshot. If such a
+    /// node already exists in the current tree, the restore leaves its ACL unchanged.
     unknown_acl: Option<u32>,
     /// For each snapshot node, flags for the steps needed to restore it. Indexed by slot.
     plan: Vec<u8>,
@@ -131,15 +132,17 @@ pub struct Restoration {
     missing: Vec<u32>,
     /// For each node in the current tree, the slot of the matching snapshot node, or [`NONE`].
     twins: Vec<Slot>,
-    /// Child counters of nodes that must be deleted and recreated because their type, or an ancestor's, differs from
-    /// the snapshot. Keyed by snapshot slot, and accumulated across comparisons. A counter must never decrease, because
-    /// clients may have seen sequential names generated from it.
+    /// Child counters (`cversion`) to preserve for nodes that must be deleted and recreated. A node is recreated if its
+    /// type, or an ancestor's type, differs from the snapshot. Its counter must never decrease, because clients may
+    /// have seen sequential names generated from it. The map is keyed by the node's slot in the snapshot, and is kept
+    /// from one comparison to the next.
     counters: BTreeMap<Slot, i32>,
     /// Nodes to delete from the current tree, parents before children.
     surplus: Vec<Slot>,
     /// First slot of the current tree that has not been compared yet.
     compared: Slot,
-    /// The next snapshot node to create or change, as an index into [`ORDER`] and a slot.
+    /// Where to resume creating and changing nodes: the current pass, as an index into [`ORDER`], and the slot of the
+    /// next snapshot node in that pass.
     next: (usize, Slot),
     /// ACL changes. Each needs its own transaction, because Java servers do not accept them inside a multi.
     acls: VecDeque<Txn>,
@@ -257,7 +260,7 @@ impl Restoration {
             return true;
         }
         self.twins.resize(end as usize, NONE);
-        // ACL ids may have changed since the last call.
+        // Discard the cached ACL comparison, because the tree's ACL ids may have changed since the last call.
         self.last_acls = None;
         let group = self.compared as usize / GROUP;
         let mut bytes = 0;
@@ -295,9 +298,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // The parent may lack a match in the snapshot only because it or an ancestor must be deleted and
-                // recreated, so look this node up by path. `counters` has an entry for each recreated node, so if it is
-                // empty, the lookup is unnecessary.
+                // The parent has no match in the snapshot, but that may be only because it or an ancestor must be
+                // deleted and recreated. This node may then still be in the snapshot, so look it up by path. Skip the
+                // lookup if `counters` is empty, because no node is being recreated in that case.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -452,7 +455,8 @@ impl Restoration {
             let of_parent = self.counter(parent);
             let missing = &mut self.missing[parent as usize];
             *missing = missing.saturating_sub(1);
-            // Each create raises the parent's child counter, and the last create brings it to the snapshot's value.
+            // Creating a child raises its parent's child counter (`cversion`). Leave room for the siblings still to be
+            // created, so that the last one brings the counter to its target value.
             let later = i32::try_from(*missing).unwrap_or(i32::MAX);
             changes.push(Txn::Create(CreateTxn {
                 kind: match wanted.owner(slot) {
@@ -482,7 +486,8 @@ impl Restoration {
                 version: stat.aversion,
             });
         }
-        // If children still have to be created, that raises the child counter. Otherwise, use a temporary child.
+        // The node's child counter (`cversion`) may need raising. Creating its missing children will do that. If no
+        // children are missing, create and delete a temporary child instead.
         if needs_counter && self.missing[slot as usize] == 0 {
             let mut helper = format!("{path}/{HELPER}");
             while self.wanted.find(&helper).is_some() {
@@ -534,8 +539,8 @@ impl Tree {
         }
     }
 
-    /// Returns the approximate size in bytes of the changes needed to create a node. These changes contain the path up
-    /// to four times.
+    /// Estimates the size in bytes of the changes needed to restore a node. The estimate counts the path four times,
+    /// because it can appear that often in these changes.
     fn change_bytes(&self, slot: Slot, path_length: usize) -> usize {
         let body = self.nodes.body(slot);
         let entries = self.acls.rights(body.acl).list().entries().unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::hash::SeededMap;
 const SHORT: usize = 8;
 
 /// An ACL with an index of the permissions that it grants. The index is needed because a client can store an ACL with
-/// tens of thousands of entries, and then send one request that checks it tens of thousands of times.
+/// tens of thousands of entries, and then send one request that causes tens of thousands of checks against that ACL.
 #[derive(Clone)]
 pub struct Rights {
     list: AclList,

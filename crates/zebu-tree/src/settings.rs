@@ -20,7 +20,7 @@ pub struct Settings {
     pub sasl_scheme: bool,
     /// Whether ACLs can use the `x509` scheme. True if the server has a TLS port.
     pub x509_scheme: bool,
-    /// In ACLs, this SASL identity matches every SASL user (`letAnySaslUserDoX`).
+    /// A wildcard identity: an ACL entry with this identity matches every SASL user (`letAnySaslUserDoX`).
     pub any_sasl_user: Option<Arc<Id>>,
     /// `enforceQuota`: refuse writes that exceed a hard quota.
     pub enforce_quota: bool,
@@ -54,8 +54,8 @@ impl Settings {
         }
     }
 
-    /// Maximum transaction size in bytes that every server can read from the log. Java servers refuse transactions
-    /// above a certain multiple of the frame limit, so this value stays below that threshold.
+    /// Returns the size in bytes of the largest transaction that every server can read from its log. Java servers
+    /// refuse transactions above a certain multiple of `jute.maxbuffer`, so this value stays below that threshold.
     #[must_use]
     pub const fn record_bytes_max(&self) -> usize {
         const FACTOR: usize = 2;
@@ -109,7 +109,8 @@ impl Debug for QuotaRefused {
     }
 }
 
-/// All values compare equal, because the callback does not affect the tree.
+/// Any two of these callbacks compare equal. They do not affect the tree, so they should not make two sets of tree
+/// settings differ.
 impl PartialEq for QuotaRefused {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -1,9 +1,9 @@
-//! Consistent snapshots while the tree changes.
+//! Takes consistent snapshots while the tree keeps changing.
 //!
-//! A capture marks the state at one zxid without copying any nodes. The snapshot is then read in chunks, in slot order,
-//! and transactions can be applied between chunks. Before a transaction changes a node that has not been read yet, the
-//! old node is saved. The snapshot is therefore exactly the tree at its zxid, with the matching digest, and loading it
-//! needs none of the fix-ups that fuzzy snapshots require.
+//! Starting a snapshot (a capture) fixes its zxid, but copies no nodes. The nodes are then read in batches, in storage
+//! order, and transactions can be applied between batches. Before a transaction changes a node that has not been read
+//! yet, the old node is saved. The snapshot is therefore exactly the tree at its zxid, with the matching digest, and
+//! loading it needs none of the fix-ups required for Java's fuzzy snapshots, which may include later changes.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -31,8 +31,9 @@ pub struct Capture {
     nodes: usize,
 }
 
-/// The first slot not yet read for the snapshot. The snapshot reader advances this position while holding the shared
-/// lock, so it never races with a writer. Writers never change it.
+/// Tracks how far a snapshot has got: the first node slot that has not been read yet. Only the thread reading the
+/// snapshot advances this position. It holds the tree's read lock while doing so, and therefore never races with a
+/// writer.
 #[derive(Default)]
 struct Progress {
     next: AtomicU32,
@@ -49,7 +50,8 @@ struct Active {
     number: u64,
     progress: Arc<Progress>,
     end: Slot,
-    /// Original contents of the slots that changed before they were read for the snapshot. `None` if a slot was free.
+    /// Old versions of the nodes that changed before the snapshot reached them, keyed by slot. `None` means that the
+    /// slot held no node when the snapshot began.
     saved: BTreeMap<Slot, Option<Image>>,
 }
 
@@ -145,8 +147,8 @@ impl Tree {
         self.captures.active.len()
     }
 
-    /// Saves the node in `slot` for each snapshot in progress that has not read it yet. Must be called before a slot is
-    /// changed.
+    /// Saves a copy of the node in `slot` for each snapshot in progress that has not reached it yet. Must be called
+    /// before the node is changed.
     pub(crate) fn capture(&mut self, slot: Slot) {
         self.save(slot, |tree| tree.nodes.contains(slot).then(|| tree.image(slot)));
     }

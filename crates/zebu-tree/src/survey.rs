@@ -21,7 +21,7 @@ pub struct Survey {
     /// For each subtree, whether a single child contains more than half of its data. [`Survey::largest`] skips these
     /// subtrees.
     is_passage: Vec<bool>,
-    /// Number of slot groups that the current pass has not reached yet.
+    /// Number of groups of node slots that remain to be examined in the current pass over the tree.
     groups_left: usize,
     pass: Pass,
 }

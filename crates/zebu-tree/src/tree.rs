@@ -47,7 +47,8 @@ pub struct Tree {
     pub(crate) digest: u64,
     /// Number of nodes that have a non-ASCII path and are included in the tree digest.
     pub(crate) foreign_paths: usize,
-    /// Whether the digests in the current epoch were computed with a character set other than UTF-8. `None` if unknown.
+    /// Whether the leader of the current epoch encodes paths in a character set other than UTF-8 when it computes tree
+    /// digests. `None` if this is not known.
     pub(crate) charset: Option<Charset>,
     pub(crate) replayed: Replayed,
     pub(crate) digest_log: VecDeque<(Zxid, u64)>,
@@ -141,7 +142,7 @@ impl Tree {
         if self.settings.digest { self.digest } else { 0 }
     }
 
-    /// Returns the digest log: tree digests after recent transactions, recorded at regular intervals, oldest first.
+    /// Returns the recent tree digests with their zxids, oldest first. A digest is recorded at regular zxid intervals.
     pub fn digest_log(&self) -> impl Iterator<Item = (Zxid, u64)> + '_ {
         self.digest_log.iter().copied()
     }
@@ -275,7 +276,7 @@ impl Tree {
         expired.map(|slot| self.path_of(*slot)).collect()
     }
 
-    /// Returns the number of slots, including vacant ones.
+    /// Returns the number of slots (numbered positions for nodes) in the tree's storage, including vacant ones.
     #[must_use]
     pub fn slots(&self) -> u32 {
         self.nodes.end()
@@ -349,7 +350,7 @@ impl Tree {
         self.nodes.first_child(slot).or_else(|| self.next_beyond(top, slot))
     }
 
-    /// Returns the next node in the subtree, skipping the descendants of `slot`.
+    /// Returns the node that follows `slot` and all its descendants in a depth-first walk of the subtree at `top`.
     fn next_beyond(&self, top: Slot, slot: Slot) -> Option<Slot> {
         let mut at = slot;
         while at != top {
@@ -418,7 +419,7 @@ pub(crate) fn digest_prefix(path: &str, body: &Body<'_>, value: ValueRef<'_>) ->
     body.prefix.unwrap_or_else(|| digest::prefix(path, value.as_bytes()))
 }
 
-/// The properties of a node that [`Pending`](crate::Pending) needs.
+/// The properties of a node that [`Pending`](crate::Pending) needs in order to check write requests.
 pub(crate) struct State<'a> {
     pub(crate) stat: StatPersisted,
     pub(crate) acl: &'a Rights,
@@ -489,7 +490,8 @@ impl<'a> NodeView<'a> {
         (self.tree, self.slot)
     }
 
-    /// Returns the properties that [`Pending`](crate::Pending) needs. `path` must be the node's own path.
+    /// Returns the node properties that [`Pending`](crate::Pending) needs in order to check write requests. `path` must
+    /// be this node's path.
     pub(crate) fn state(&self, path: &str) -> State<'a> {
         let data = self.data();
         State {

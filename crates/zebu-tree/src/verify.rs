@@ -26,8 +26,8 @@ pub struct Divergence {
 /// The result of comparing the tree with a digest from another server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// No comparison is possible: the digest is missing, has a different version, or was computed with a different
-    /// character set.
+    /// No comparison is possible: the other server's digest is missing, or was computed with a different algorithm
+    /// version or character set.
     Incomparable,
     /// The trees are equal.
     Equal,
@@ -35,7 +35,8 @@ pub enum Verdict {
     Different(Divergence),
 }
 
-/// The result of checking a tree against the logged digests during replay.
+/// The result of comparing the tree's digest with the digests stored in the transaction log, while that log was
+/// replayed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
     /// Number of transactions after which the tree's digest differed from the logged digest.
@@ -143,8 +144,8 @@ impl Tree {
     }
 }
 
-/// Encodes a character in a single-byte character set that ends at `last`. Like Java, replaces characters outside the
-/// set with a question mark.
+/// Encodes a character in a single-byte character set whose highest character is `last`. As in Java, a character
+/// outside the set becomes a question mark.
 fn byte_up_to(char: char, last: char) -> u8 {
     if char > last {
         return b'?';
@@ -200,7 +201,7 @@ mod tests {
     #[test]
     fn different_tree_is_distinguished_from_different_character_set() {
         let paths = ["/a", "/é", "/é/b"];
-        // The digest that a JVM without a locale computes for these paths.
+        // The digest that a Java server computes if no locale is set: each non-ASCII character becomes a question mark.
         let in_ascii = tree(1, &["/a", "/?", "/?/b"]).digest();
         let other = tree(1, &["/a", "/é", "/é/c"]).digest();
         let mut tree = tree(1, &paths);
@@ -208,7 +209,8 @@ mod tests {
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         let is_different = |verdict| matches!(verdict, Verdict::Different(_));
         assert!(is_different(verdict(&mut tree, other)));
-        // The first mismatch in an epoch determines which character set is assumed for the whole epoch.
+        // The character set is detected at the first digest mismatch in an epoch, and then assumed for the rest of that
+        // epoch.
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);

@@ -32,13 +32,13 @@ pub struct LogRead {
     pub learner: LearnerId,
     /// The last transaction that the learner has.
     pub after: Zxid,
-    /// Last transaction to read; it is already durable. If it equals `after`, no transactions are read, and the result
-    /// only confirms that the learner has received all data sent so far.
+    /// Last transaction to read. It is already durable. If it equals `after`, the request reads nothing. Such an empty
+    /// request is only a way to wait until the learner has received all data sent so far.
     pub until: Zxid,
     /// Stop reading once the transactions add up to this many bytes. The result must contain at least one transaction,
     /// whatever its size.
     pub bytes: usize,
-    /// Whether the driver may refuse the read. The learner then receives a snapshot instead.
+    /// Whether the server may decline to read the log for this request. The learner then receives a snapshot instead.
     pub may_be_declined: bool,
 }
 
@@ -51,7 +51,7 @@ pub(crate) enum SyncKind {
     Snapshot,
 }
 
-/// Reason for closing a learner's connection after [`Next::Lost`].
+/// Reason for closing a learner's connection when the transactions it needs are no longer in the log ([`Next::Lost`]).
 pub(crate) const LOST: &str = "what it lacks is no longer in the log";
 
 /// Limits on concurrent synchronizations. An observer that would exceed a limit is refused and must reconnect.
@@ -77,9 +77,9 @@ impl Default for SyncLimits {
 }
 
 impl SyncLimits {
-    /// Returns the reason for refusing an observer whose synchronization would exceed a limit, or `None` if it is
-    /// within the limits. The first message in `sent` shows whether the observer is getting a snapshot or transactions.
-    /// `all` contains every synchronization in progress, including this one.
+    /// Checks whether synchronizing an observer would exceed the limit on concurrent synchronizations. If so, returns
+    /// the reason for refusing the observer. The first message in `sent` shows which limit applies: the one for
+    /// snapshots or the one for transactions. `all` contains every synchronization in progress, including this one.
     pub(crate) fn refusal<'a>(
         self,
         sent: &[LeaderEffect],
@@ -127,13 +127,13 @@ pub(crate) struct Committed<'a> {
 #[derive(Debug)]
 pub(crate) struct CatchUp {
     learner: LearnerId,
-    /// Last transaction in the learner's own history.
+    /// The last zxid in the learner's own history before synchronization began.
     last_zxid: Zxid,
-    /// The learner's log is known to contain all of this server's transactions after this zxid. `None` if no such zxid
-    /// is known.
+    /// A zxid after which the learner's log is known to contain all of this server's transactions, or `None` if
+    /// unknown. Earlier transactions may be only in the learner's snapshot.
     logged_after: Option<Zxid>,
-    /// The kind of synchronization, and the last transaction that the learner already had or has been sent. `None`
-    /// until the kind is chosen.
+    /// How the learner is being synchronized (by snapshot or by transactions), and the zxid up to which it has the
+    /// history, counting everything sent so far. `None` until the method has been chosen.
     sent: Option<(SyncKind, Zxid)>,
     /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
@@ -191,7 +191,8 @@ impl CatchUp {
         self.start(plan, Vec::new(), committed, out)
     }
 
-    /// Starts synchronizing a learner that is already up to date and whose last zxid is the start of an epoch.
+    /// Starts synchronizing a learner that is already up to date, by sending it an empty DIFF. Its last zxid may mark
+    /// the start of an epoch instead of a transaction.
     pub(crate) fn begin_complete(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let after = self.last_zxid;
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
@@ -213,9 +214,9 @@ impl CatchUp {
         };
         match part.filter(|part| part.continues(sent)) {
             Some(part) => self.send(part.entries, out),
-            // The last read was empty and only confirmed that the learner has received all data, so there is nothing to
-            // send. Memory may no longer hold the transactions that the learner needs next, but they are still in the
-            // log.
+            // The last log read requested no transactions. It only waited for the learner to receive earlier data, so
+            // there is nothing to send. The transactions that the learner needs next may have been evicted from memory,
+            // but they are still in the log.
             None if self.is_pausing => {}
             None => return Next::Lost,
         }
@@ -232,8 +233,8 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // Use the higher zxid: `after` may be the start of an epoch, which is higher than the last transaction's
-            // zxid.
+            // Send the higher of the two zxids. `after` can be higher than the last transaction's zxid if it marks the
+            // start of a new epoch.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -292,8 +293,9 @@ impl CatchUp {
         Next::Read(LogRead {
             learner: self.learner,
             after,
-            // Also read transactions that are still in memory. New writes evict them while the log is being read and
-            // sent, so a learner that got only the older ones from the log might never catch up.
+            // Let the log read also cover transactions that are still in memory. New writes may evict them while this
+            // batch is being read and sent. If each read stopped where the in-memory transactions begin, the learner
+            // might never catch up.
             until: committed
                 .durable
                 .map_or(recent.base(), |durable| recent.last_until(durable)),
@@ -302,7 +304,8 @@ impl CatchUp {
         })
     }
 
-    /// Returns an empty read request. Its result confirms that the learner has received all data sent so far.
+    /// Pauses the synchronization until the learner has received all data sent so far. This is done with a log read
+    /// request for no transactions, because a read's result is delivered only after that data has been received.
     const fn pause(&mut self, sent: Zxid) -> Next {
         self.needed_after = Some(sent);
         self.is_pausing = true;
@@ -336,8 +339,8 @@ impl LogReads {
     /// Removes and returns the next log read that is ready to start. A read must wait until its first transaction is
     /// durable on this server, since a quorum of other servers may have committed that transaction sooner.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
-        // Until the first transaction of an epoch is durable, `durable` is the start of that epoch. This zxid is not in
-        // the log, so a read cannot end there.
+        // Until an epoch's first transaction is durable, `durable` holds the zxid that marks the start of the epoch.
+        // The log has no record with that zxid, so a read cannot end there.
         let ends_with_txn = |read: &LogRead| durable >= read.until || durable.counter() != 0;
         let is_there = |read: &LogRead| read.until == read.after || durable > read.after && ends_with_txn(read);
         let read = self
@@ -406,8 +409,9 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while 30 transactions of 100 KiB each are written during every read, plus an extra
-    /// `during_first` during the first read. Returns the transactions sent to the learner after the initial message.
+    /// Synchronizes a learner while clients keep writing. During every log read, 30 transactions of 100 KiB are
+    /// written, and `during_first` more during the first read. Returns the transactions sent to the learner after the
+    /// first synchronization message.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);

@@ -24,7 +24,8 @@ pub struct Notification {
     pub vote: Vote,
     /// The election round of that vote.
     pub round: i64,
-    /// The sender's notification format version. Servers using version 0 do not update the epoch in their votes.
+    /// Version of the notification format that the sender uses. Servers that use version 0 do not update the epoch in
+    /// their votes.
     pub version: i32,
 }
 
@@ -39,12 +40,12 @@ const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 /// voter is reachable but silent. A server that is just starting up replies much sooner.
 const SURVIVOR_WAIT_MS: u64 = 4000;
 
-/// How long a server looks for a leader before it also asks the observers for the current configuration. If all the
-/// voters it knows have left the ensemble, only the observers can supply that configuration.
+/// How long a server looks for a leader before it also asks the observers for the current configuration. If every voter
+/// in its own outdated configuration has left the ensemble, only the observers can supply the current one.
 const ASK_OBSERVERS_MS: u64 = 2000;
 
-/// How long a server that would rather not lead waits before proposing itself. Until then, it proposes nobody and only
-/// asks the other voters for their proposals.
+/// How long a server that prefers not to lead, for example because its disk is nearly full, waits before proposing
+/// itself as leader. Until then, it proposes nobody and only asks the other voters for their proposals.
 const YIELD_MS: u64 = 1000;
 
 /// A notification and its recipient.
@@ -89,7 +90,8 @@ pub(crate) struct Standing {
     pub(crate) current_epoch: Epoch,
     /// Whether the server is an observer. An observer looks for the leader but cannot become one.
     pub(crate) is_observer: bool,
-    /// Whether the server defers to any other candidate whose history is at least as recent as its own.
+    /// Whether the server prefers not to lead. It then votes for any other candidate whose history is at least as
+    /// recent as its own.
     pub(crate) yields: bool,
 }
 
@@ -120,10 +122,10 @@ pub(crate) struct Election {
     supporters: BTreeSet<Sid>,
     /// Voters that are currently known to be unreachable.
     unreachable: BTreeSet<Sid>,
-    /// The previous leader, if it closed the connection without sending its epoch.
+    /// The leader that this server last tried to join, if that leader closed the connection without sending its epoch.
     refused_by: Option<Sid>,
-    /// Whether the oracle allows this server to lead without the other voter in a two-voter ensemble. `None` if there
-    /// is no oracle.
+    /// Whether this server may lead without the other voter in a two-voter ensemble, as decided by the external
+    /// tie-breaker (the oracle, `oraclePath`). `None` if no oracle is configured.
     oracle: Option<bool>,
     /// Whether this server won the last election without the other voter's vote, in a two-voter ensemble.
     is_alone: bool,
@@ -138,20 +140,22 @@ struct Looking {
     proposal: Vote,
     /// Votes in the current round, by sender.
     received: BTreeMap<Sid, Ballot>,
-    /// Votes from servers that already have a leader, regardless of round.
+    /// Votes from servers that are already leading or following, whichever election round the votes belong to.
     outside: BTreeMap<Sid, Ballot>,
-    /// For each sender, the last vote that this server has replied to since it last broadcast its own proposal.
+    /// The last vote from each server that this server has replied to, so that it does not reply to the same vote
+    /// twice. Reset each time this server periodically resends its own proposal.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
-    /// If this server would rather not lead: when it proposes itself anyway, unless another candidate has appeared.
+    /// Applies only if this server prefers not to lead: the time at which it proposes itself anyway, unless another
+    /// candidate has appeared by then.
     yields_until: Millis,
     /// When this server stops waiting for the other voter in a two-voter ensemble, even if that voter is reachable.
     alone_at: Millis,
     /// Time at which this server starts asking the observers for their configuration.
     asks_observers_from: Millis,
-    /// Epoch of a leader that this server refuses to join because this server's log has transactions from a later
-    /// epoch.
+    /// The epoch of a leader that this server refuses to join, if any. It refuses when its own log has transactions
+    /// from a later epoch than that leader's.
     older: Option<Epoch>,
     /// Time at which this server's proposal wins if no better one arrives. `None` until a quorum agrees with the
     /// proposal.
@@ -248,9 +252,9 @@ impl Election {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A non-voter starts at round 0, so that it adopts the other servers' round. It may be a voter in a proposed
-        // configuration that it has not seen yet. If it were in a later round, it would ignore the others' proposals,
-        // and they would ignore its vote.
+        // A server that proposes nobody starts at election round 0, so that it adopts the other servers' round. This
+        // matters even for a non-voter, which may be a voter in a proposed configuration that it has not seen yet. If
+        // its round were higher than theirs, it would ignore their proposals, and they would ignore its vote.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -274,9 +278,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // A leader refuses a voter that has accepted a later epoch, unless it knows how recent the voter's history
-            // is. So send that leader this server's own vote, which contains its epoch and last zxid, even though this
-            // server is not proposing a candidate yet.
+            // The previous leader may have refused this server for having accepted a later epoch. A leader does that
+            // unless it knows how recent the voter's history is. So send that leader a vote for this server, which
+            // states its epoch and last zxid, even though this server is not proposing anyone yet.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -304,7 +308,8 @@ impl Election {
         self.decide()
     }
 
-    /// Updates this server's vote with the established epoch, so that all members' votes are comparable.
+    /// Updates this server's vote with the epoch that the leader has established, so that all members report matching
+    /// votes to servers that join later.
     ///
     /// Source: `QuorumPeer.updateElectionVote`.
     pub(crate) fn epoch_established(&mut self, epoch: Epoch) {
@@ -317,9 +322,9 @@ impl Election {
         self.count(now)
     }
 
-    /// Records that this server has abandoned its leader, which went silent or closed the connection. A frozen server
-    /// may still accept connections, so the next election waits for that leader's vote only if the leader sends a
-    /// notification.
+    /// Records that this server has abandoned its leader, which went silent or closed the connection. The next election
+    /// treats that leader as unreachable until it sends a notification. A successful connection is not enough, because
+    /// a frozen server may still accept connections.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
     }
@@ -374,12 +379,13 @@ impl Election {
         self.count(now)
     }
 
-    /// Returns whether this server won the last election alone, with the oracle's permission, in a two-voter ensemble.
+    /// Returns whether this server won the last election without the other voter in a two-voter ensemble. This requires
+    /// permission from the external tie-breaker (the oracle).
     pub(crate) const fn is_alone(&self) -> bool {
         self.is_alone
     }
 
-    /// Sends the last election result to a server unprompted.
+    /// Sends the result of the last election to the server `to`, without waiting for that server to ask.
     pub(crate) fn call(&self, to: Sid, out: &mut Vec<Outgoing>) {
         self.answer(to, self.decided, out);
     }
@@ -397,9 +403,9 @@ impl Election {
             return None;
         }
         if !self.members.is_known_voter(from) {
-            // Reply only to servers that are looking for a leader, and only once if this server is looking too. Java
-            // ZooKeeper always replies, so two servers that do not recognize each other as voters can exchange
-            // notifications endlessly at full network speed.
+            // The sender is not a known voter. Reply only if it is looking for a leader. If this server is looking too,
+            // reply only once to the same vote. Java ZooKeeper always replies, so two servers that do not recognize
+            // each other as voters can exchange notifications endlessly at full network speed.
             if notification.state == PeerState::Looking {
                 match self.looking {
                     Some(_) => self.answer_once(from, notification, out),
@@ -443,7 +449,8 @@ impl Election {
         let own = self.own_vote();
         let is_better_than = |vote: &Vote| self.is_better(&notification.vote, vote);
         let is_better = is_better_than(&self.looking.as_ref()?.proposal);
-        // A server that would rather not lead accepts any candidate with the same history, regardless of id.
+        // If this server prefers not to lead, a candidate with the same history wins the tie, even if its server id is
+        // lower.
         let history = |vote: &Vote| (vote.peer_epoch, vote.zxid);
         let wins_tie = self.standing.yields
             && self.members.may_lead(notification.vote.leader)
@@ -529,14 +536,15 @@ impl Election {
         None
     }
 
-    /// Returns whether this server's history may end before the epoch and zxid stated in `vote`.
+    /// Returns whether this server may be missing transactions that it had according to `vote`. This is the case if it
+    /// has lost its data, or if its epoch and last zxid are lower than those in `vote`.
     fn may_lack_history_of(&self, vote: &Vote) -> bool {
         let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
         self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)
     }
 
-    /// Returns whether a quorum agrees with `ballot` and the leader it names has reported that it is leading. The
-    /// second condition rules out a failed leader.
+    /// Returns whether a quorum agrees with `ballot`, and the leader named in it has itself reported that it is
+    /// leading. The second condition keeps this server from joining a leader that has failed.
     ///
     /// A quorum of the committed configuration is enough. An uncommitted configuration may have been lost together with
     /// its leader. This is safe, because the leader itself needs a quorum of every configuration.
@@ -613,7 +621,8 @@ impl Election {
         None
     }
 
-    /// Returns whether the oracle permits this server to lead alone, and all other voters are unreachable or silent.
+    /// Returns whether the external tie-breaker (the oracle) permits this server to lead alone, and all other voters
+    /// are unreachable or silent.
     fn is_survivor(&self, looking: &Looking, now: Millis) -> bool {
         let is_gone = |sid: &Sid| {
             let is_silent = now >= looking.alone_at && !looking.received.contains_key(sid);
@@ -710,8 +719,9 @@ impl Election {
         }
     }
 
-    /// Replies with this server's proposal, at most once per received vote between broadcasts. Without this limit, two
-    /// servers could reply to each other endlessly.
+    /// Replies to a vote with this server's own proposal. If the sender repeats the same vote, it gets no second reply
+    /// until after this server's next periodic resend of its proposal. Without this limit, two servers could reply to
+    /// each other endlessly.
     fn answer_once(&mut self, to: Sid, heard: &Notification, out: &mut Vec<Outgoing>) {
         let Some(looking) = &mut self.looking else { return };
         let heard = ballot(heard);

@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::Zxid;
 
-/// Value that a server reports as its last zxid if its history cannot be trusted. Nobody votes for such a server, its
-/// acceptance of a new epoch does not count towards a quorum, and every leader sends it the whole tree. Zxid 0 would
-/// not work, because the leader's in-memory history may begin there.
+/// The last zxid that a server reports if its history cannot be trusted. Nobody votes for such a server, and every
+/// leader sends it a full snapshot. Its acceptance of a new epoch does not count towards a quorum. Zxid 0 cannot be
+/// used for this, because the leader's in-memory history may begin at 0.
 ///
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
 pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
@@ -55,8 +55,8 @@ pub struct RecentHistory {
     truncates_anywhere: bool,
 }
 
-/// Maximum number of surplus transactions dropped per append. A slow learner can leave a large backlog, and this limit
-/// spreads out the work of freeing it.
+/// Maximum number of old transactions to evict each time a new one is appended. Transactions kept for a slow learner
+/// can pile up, and this limit spreads out the work of freeing them.
 const FORGOTTEN_AT_ONCE: usize = 8;
 
 impl RecentHistory {
@@ -74,8 +74,8 @@ impl RecentHistory {
         }
     }
 
-    /// Injects a fault: learners are asked to truncate their logs to the last transaction of this history, even if
-    /// their logs may lack that transaction.
+    /// Injects a fault for testing: a learner that is ahead is always asked to truncate its log back to the last
+    /// transaction of this history, even if its log may not contain that transaction.
     #[cfg(feature = "faults")]
     pub(crate) const fn truncate_anywhere(&mut self) {
         self.truncates_anywhere = true;
@@ -165,7 +165,8 @@ impl RecentHistory {
     #[must_use]
     pub(crate) fn plan(&self, peer: Zxid, logged_after: Option<Zxid>) -> SyncPlan {
         let last = self.last();
-        // The start of an epoch is not a transaction, so a learner whose history ends there has nothing to remove.
+        // A zxid that marks the start of an epoch is not a transaction, so a learner with such a last zxid has nothing
+        // to truncate.
         let names_no_txn = peer.counter() == 0;
         if peer == last {
             return SyncPlan::Diff { after: peer };
@@ -210,7 +211,8 @@ impl RecentHistory {
 /// Transactions from the on-disk log that are older than those in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPart {
-    /// The last transaction at or before the requested zxid.
+    /// Zxid of the transaction that precedes `entries` in the log: the last one at or before the zxid after which the
+    /// read was asked to start.
     pub before: Zxid,
     /// The transactions after `before`.
     pub entries: Vec<Proposal>,
@@ -225,8 +227,9 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether these transactions directly follow a history that ends with `last`. `last` may be the start of
-    /// an epoch, which is not in the log. In that case, `before` is an earlier transaction.
+    /// Returns whether these transactions continue, without a gap, a history whose last zxid is `last`. Normally,
+    /// `before` must equal `last`. But if `last` marks the start of an epoch, it has no record in the log, and `before`
+    /// is an earlier transaction.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -242,7 +245,8 @@ impl LogPart {
         if self.before == peer || peer.counter() == 0 {
             return SyncPlan::Diff { after: peer };
         }
-        // The learner's last transaction is not in the log and belongs to an earlier epoch: see `RecentHistory::plan`.
+        // The learner's last transaction is not in this log and belongs to an earlier epoch. Replace the learner's
+        // state with a snapshot, as `RecentHistory::plan` does.
         SyncPlan::Snapshot
     }
 }
@@ -271,7 +275,8 @@ pub(crate) enum SyncPlan {
 mod tests {
     use super::*;
 
-    /// The learner's log has a record for each of its transactions.
+    /// Value for `logged_after` which says that all of the learner's transactions are in its log, not just in a
+    /// snapshot.
     const LOGGED_ALL: Option<Zxid> = Some(Zxid::ZERO);
 
     const fn zxid(epoch: i64, counter: i64) -> Zxid {

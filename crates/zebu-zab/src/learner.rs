@@ -67,7 +67,8 @@ enum Stage {
     Syncing,
     /// Writing the received tree to disk.
     Installing,
-    /// Appending the received history to the log, stopping at the first transaction of another epoch, if any.
+    /// The learner is appending the leader's history to its log. It stops before the first transaction of a later
+    /// epoch, because that epoch must be saved first.
     Logging,
     /// Saving the given epoch as `currentEpoch`.
     SavingCurrent(Epoch),
@@ -117,7 +118,7 @@ pub struct Learner {
     pending: VecDeque<Proposal>,
     /// Number of `pending` proposals that have been appended to the log.
     appended: usize,
-    /// Zxid of the last proposal, or the end of the history if there are no proposals.
+    /// Zxid of the last proposal received. If none has been received, the last zxid of this server's history.
     last: Zxid,
     /// The last transaction before `NEWLEADER`.
     history_end: Zxid,
@@ -129,7 +130,8 @@ pub struct Learner {
     reconfigs: VecDeque<Reconfig>,
     /// The last transaction that is durable on this server.
     flushed: Zxid,
-    /// Last proposal that this server has acknowledged individually.
+    /// Last proposal for which this server has sent its own ACK, as opposed to the single ACK that covers the leader's
+    /// whole history.
     acked: Zxid,
     #[cfg(feature = "faults")]
     takes_any_epoch: bool,
@@ -363,7 +365,7 @@ impl Learner {
             return;
         }
         // The learner has already accepted this epoch, perhaps from another leader, so its acknowledgement must not
-        // count towards a quorum. If it counted twice, two leaders could both obtain a quorum.
+        // count towards a quorum. If it counted for both leaders, each could obtain a quorum for the same epoch.
         self.acknowledge_epoch(None, out);
     }
 
@@ -470,8 +472,8 @@ impl Learner {
         }
         self.last = proposal.zxid;
         self.pending.push_back(proposal);
-        // Save an epoch before appending any of its transactions. The log must never contain a later epoch than the
-        // epoch files.
+        // Append the proposal only if the leader's history and epoch are already on disk. The log must never contain a
+        // transaction from a later epoch than the one in the epoch files.
         if self.has_stored_history() {
             self.append(out);
         }
@@ -546,10 +548,10 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration received from the leader, unless it comes from an uncommitted change. In that case,
-    /// activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is already committed,
-    /// because a quorum accepted it along with the history. The version tells the two cases apart, since observers
-    /// never receive the proposal itself.
+    /// Activates the configuration that the leader sent with `NEWLEADER`. If it comes from a change that is not
+    /// committed yet, activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is
+    /// already committed, because a quorum accepted it along with the leader's history. The two cases are told apart by
+    /// the configuration's version, because observers never receive the proposal for the change.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -563,8 +565,9 @@ impl Learner {
         }
     }
 
-    /// Requests that the leader's configuration be saved. This must happen before the complete history is durable,
-    /// because this server could then become leader, and would need that configuration.
+    /// Requests that the configuration received from the leader be saved to disk. It must be saved before the leader's
+    /// whole history is durable here. From that point on, this server could win an election, and would need the
+    /// configuration to lead.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
@@ -596,7 +599,8 @@ impl Learner {
         }
     }
 
-    /// Appends as much of the history as the saved epoch permits.
+    /// Appends the leader's history to the log, stopping before the first transaction whose epoch is later than the
+    /// saved `currentEpoch`.
     ///
     /// `currentEpoch` must be correct after a crash at any point. If it is lower than the epoch of the last logged
     /// transaction, a Java server refuses to start. If it is saved before all earlier transactions are durable, this
@@ -648,8 +652,8 @@ impl Learner {
         }
         self.stage = Stage::Acknowledged;
         self.acknowledge_history(out);
-        // Acknowledge this epoch's proposals too. Some may be part of the history, and others may have arrived while
-        // the history was being logged.
+        // Also acknowledge each proposal of the current epoch. Some may have come with the leader's history, and others
+        // may have arrived while that history was being written to the log.
         self.acknowledge(out);
         self.append(out);
     }

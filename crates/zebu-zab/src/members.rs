@@ -118,7 +118,7 @@ impl Members {
         self.has_unlogged(last) && self.last_seen.take().is_some()
     }
 
-    /// Returns whether the last proposed configuration belongs to a transaction after `last`.
+    /// Returns whether the last proposed configuration change is missing from a log whose last zxid is `last`.
     #[must_use]
     pub fn has_unlogged(&self, last: Zxid) -> bool {
         let change = self.last_seen.as_ref().map(|config| Zxid(config.version.0));
@@ -152,12 +152,13 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether to accept another server's committed configuration. Its `version` must be higher than this
-    /// server's committed version. `own` is the configuration version in this server's data.
+    /// Returns whether this server should adopt a committed configuration reported by another server. `version` is that
+    /// configuration's version, and must be higher than this server's committed version. `own` is the version of the
+    /// configuration stored in this server's data.
     ///
     /// A configuration older than `own` is ignored, unless `own` belongs to a possibly uncommitted change. Otherwise, a
     /// server that has left the ensemble and restarts with an unversioned configuration could re-form the old ensemble
-    /// with servers that missed the change.
+    /// together with servers that never learned of its removal.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -188,8 +189,8 @@ impl Members {
             .collect()
     }
 
-    /// Returns whether the servers for which `has` is true form a quorum in both the committed and the last proposed
-    /// configuration. Each configuration counts only its own voters.
+    /// Returns whether the servers that satisfy the predicate `has` form a quorum in both the committed and the last
+    /// proposed configuration. Each configuration counts only its own voters.
     ///
     /// Source: `SyncedLearnerTracker.hasAllQuorums`.
     #[must_use]
@@ -197,8 +198,8 @@ impl Members {
         self.configs().all(|config| config.contains_quorum_where(&has))
     }
 
-    /// Like [`Members::all_quorums`], but with the oracle's permission: in a two-voter configuration, `survivor` alone
-    /// counts as a quorum if the other voter is gone.
+    /// Like [`Members::all_quorums`], but for use when the external tie-breaker (the oracle) lets `survivor` continue
+    /// alone. In a two-voter configuration, `survivor` then counts as a quorum by itself if the other voter is gone.
     ///
     /// Source: `QuorumOracleMaj.containsQuorum`.
     pub(crate) fn all_quorums_for_survivor(

@@ -24,8 +24,8 @@ enum Stage {
     Connected,
     /// The follower has sent the epoch.
     Informed,
-    /// The observer is ahead of the follower in this epoch. Synchronization starts once the follower has received the
-    /// missing commits.
+    /// The observer has transactions from this epoch that this follower has not yet seen committed. Synchronization
+    /// starts once the follower has received those commits.
     Ahead {
         last_zxid: Zxid,
     },
@@ -49,7 +49,7 @@ struct Observer {
     catch_up: Option<CatchUp>,
 }
 
-/// The follower state needed to serve observers.
+/// The parts of a follower's state that it needs in order to serve observers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerState<'a> {
     /// Committed transactions that are kept in memory.
@@ -167,7 +167,8 @@ impl ObserverMaster {
         self.observers.remove(&id);
     }
 
-    /// Resets an observer's timeout when its snapshot transfer makes progress: see [`crate::Leader::receives`].
+    /// Resets an observer's timeout whenever its snapshot transfer makes progress, so that a long transfer does not
+    /// time out. The leader does the same in [`crate::Leader::receives`].
     pub(crate) fn receives(&mut self, id: LearnerId, now: Millis) {
         if let Some(stage) = self.observers.get(&id).map(|observer| observer.stage)
             && matches!(stage, Stage::CatchingUp | Stage::Syncing)
@@ -330,7 +331,8 @@ impl ObserverMaster {
         }
     }
 
-    /// Registers an observer to receive new transactions.
+    /// Finishes sending the history to an observer: sends `NEWLEADER`, and from then on forwards new transactions to
+    /// it.
     fn register(&mut self, id: LearnerId, follower: FollowerState<'_>, now: Millis, out: &mut Effects) {
         let Some(epoch) = self.epoch else { return };
         self.set_stage(id, Stage::Syncing, now);
@@ -345,8 +347,8 @@ impl ObserverMaster {
         if self.epoch.map(Zxid::epoch_start) != Some(zxid) {
             return self.close(id, "the observer acknowledged another epoch", out);
         }
-        // An observer acknowledges the epoch twice: after receiving the history, and again after UPTODATE. Only the
-        // first acknowledgement counts here.
+        // An observer sends an ACK for the epoch's starting zxid twice: after receiving the history, and again after
+        // UPTODATE. Only the first ACK marks it as synchronized.
         if stage == Stage::Syncing {
             self.set_stage(id, Stage::Synced, now);
             if let Some(observer) = self.observers.get_mut(&id) {
@@ -451,7 +453,7 @@ impl ObserverMaster {
         out.push(LeaderEffect::Close(id, why));
     }
 
-    /// Sets the stage of an observer that has just sent or received data, and resets its timeout.
+    /// Records how far an observer has progressed in connecting and synchronizing, and restarts its timeout.
     fn set_stage(&mut self, id: LearnerId, stage: Stage, now: Millis) {
         let deadline = now.plus(self.patience_ms(stage));
         if let Some(observer) = self.observers.get_mut(&id) {

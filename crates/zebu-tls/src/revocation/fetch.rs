@@ -14,7 +14,7 @@ use super::LIST_BYTES_MAX;
 
 /// Response from a CRL distribution point.
 pub(super) enum Answer {
-    /// The list has not changed since the last download.
+    /// The revocation list has not changed since the last download.
     Unchanged,
     List {
         bytes: Bytes,

@@ -110,8 +110,8 @@ impl List {
         };
         let mut issuers = authorities.iter().filter(has_name).peekable();
         if issuers.peek().is_some() {
-            // `Signed` can parse a revocation list too, because its outer structure is the same as a signed OCSP
-            // response's.
+            // `Signed` represents a signed OCSP response. A revocation list has the same outer structure, so the type
+            // can parse that too.
             let signed = Signed::from_der(der).map_err(|_| "it is not a revocation list")?;
             let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
             if !signed.has_accepted_algorithm(&algorithms) {

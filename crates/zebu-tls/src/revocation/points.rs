@@ -20,9 +20,10 @@ use super::fetch::{self, Answer};
 use super::{List, block_on};
 use crate::plain_form;
 
-/// Maximum number of distribution points. New ones come only from certificates issued by trusted authorities.
+/// Maximum number of revocation list URLs (distribution points) to track. URLs are taken only from certificates issued
+/// by trusted CAs.
 const POINTS_MAX: usize = 32;
-/// Maximum number of authorities remembered for verifying the signatures on downloaded lists.
+/// Maximum number of CA certificates kept for verifying the signatures on downloaded revocation lists.
 const AUTHORITIES_MAX: usize = 1024;
 /// Maximum URL length.
 const URL_BYTES_MAX: usize = 2048;
@@ -46,7 +47,7 @@ pub(crate) struct Points {
 
 #[derive(Debug)]
 struct Point {
-    /// The most recently downloaded list. It stays in use until it expires, even if later downloads fail.
+    /// The most recently downloaded revocation list. It stays in use until it expires, even if later downloads fail.
     list: Option<Arc<List>>,
     /// `Last-Modified` date of the last downloaded list, exactly as the web server sent it.
     last_modified: Option<String>,
@@ -115,7 +116,7 @@ impl Points {
         if self.known.lock().is_empty() {
             return;
         }
-        // Ignore a timeout, because `refresh` is called again soon and logs failed downloads.
+        // A timeout is not an error here: `refresh` runs again soon, and it logs any download that fails.
         if let Err(error) = block_on(async { timeout(FIRST_MAX, self.refresh()).await }) {
             tracing::error!(%error, "revocation lists cannot be downloaded yet");
         }
@@ -146,7 +147,8 @@ impl Points {
         let list = answer.and_then(|answer| match answer {
             Answer::Unchanged => Ok(None),
             Answer::List { bytes, last_modified } => {
-                // Handshakes also need this lock, so do not hold it while parsing a long list.
+                // Copy the CA certificates instead of holding their lock. Parsing a long revocation list takes time,
+                // and handshakes need the same lock.
                 let authorities = self.authorities.lock().clone();
                 let lists = List::parse(&bytes, &authorities)?;
                 Ok(lists.into_iter().next().map(|list| (list, last_modified)))

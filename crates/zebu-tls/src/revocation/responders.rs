@@ -49,8 +49,8 @@ pub(crate) struct Responders {
 
 #[derive(Debug, Default)]
 struct Statuses {
-    /// Recently used statuses. When this map reaches half of [`CERTIFICATES_MAX`], it replaces `earlier` and a new map
-    /// is started.
+    /// The most recently used cache entries. When this map holds half of [`CERTIFICATES_MAX`] entries, it becomes the
+    /// `earlier` map, whose old entries are dropped, and a new empty map takes its place.
     recent: HashMap<Question, Arc<Known>>,
     earlier: HashMap<Question, Arc<Known>>,
 }
@@ -62,8 +62,8 @@ struct Question {
     request: Bytes,
 }
 
-/// The status of one certificate. It is locked during a request, so all connections with this certificate wait for the
-/// same response.
+/// The cached revocation status of one certificate. It stays locked during an OCSP request, so all connections with
+/// this certificate wait for the same response.
 type Known = tokio::sync::Mutex<Memory>;
 
 #[derive(Debug, Default)]
@@ -72,7 +72,7 @@ struct Memory {
     status: Option<Status>,
     /// Why the last request failed.
     failure: String,
-    /// When the next request is due; `None` before the first request.
+    /// When to ask the OCSP responder again; `None` before the first request.
     due: Option<Instant>,
 }
 
@@ -87,8 +87,8 @@ impl Responders {
         issued: Vec<(CertificateDer<'static>, CertificateDer<'static>)>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<(), Unconfirmed> {
-        // The requests keep running even if a handshake times out and drops this future. Otherwise, every later
-        // handshake would wait for the same unresponsive responder again.
+        // Run the OCSP requests so that they continue even if the handshake times out and drops this future. Otherwise,
+        // every later handshake would wait for the same unresponsive responder again.
         let requests = issued.into_iter().map(|(certificate, issuer)| {
             let this = self.clone();
             tokio::spawn(async move { this.ask(&certificate, &issuer, &algorithms).await })
@@ -103,8 +103,8 @@ impl Responders {
                 Err(failure) => undecided.push(failure.to_string()),
             }
         }
-        // Responses arrive in any order, so pick the reason that sorts first. The message must be the same every time,
-        // because the log detects repeated refusals by comparing their text.
+        // OCSP responses arrive in any order, so report the failure whose text sorts first. The message must be the
+        // same every time, because the logging code recognizes repeated refusals by their text.
         match undecided.into_iter().min() {
             Some(reason) => Err(Unconfirmed::Undecided(reason)),
             None => Ok(()),

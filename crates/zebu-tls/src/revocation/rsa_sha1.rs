@@ -38,7 +38,8 @@ impl SignatureVerificationAlgorithm for RsaSha1 {
 
 /// Returns whether a certificate is signed with RSA and SHA-1, or cannot be read.
 pub(crate) fn is_signed_with_sha_1(certificate: &CertificateDer<'_>) -> bool {
-    // `Signed` can parse a certificate too, because its outer structure is the same as a signed OCSP response's.
+    // `Signed` represents a signed OCSP response. A certificate has the same outer structure, so the type can parse
+    // that too.
     Signed::from_der(certificate).map_or(true, |signed| signed.algorithm.value() == ID.as_ref())
 }
 
@@ -77,8 +78,8 @@ mod tests {
     fn answers_and_lists_may_be_signed_with_sha_1() {
         let authority = certificate(include_str!("../../testdata/sha-1/authority.pem"));
         assert_eq!(read(ANSWER, &authority), Ok(Standing::Good));
-        // Tamper with the certificate's status (`CertStatus`). The last byte of the search pattern is the DER tag of
-        // the date that follows the status.
+        // Tamper with the certificate's status (`CertStatus`) in the response. To locate the status, search for its
+        // bytes followed by the DER tag of the next field, a date.
         let changed = replace(ANSWER, &[0x80, 0, 0x18], &[0x82, 0, 0x18]);
         let stranger = "the answer is not signed by the certificate's authority or on its behalf";
         assert_eq!(read(&changed, &authority), Err(stranger.to_owned()));

@@ -153,7 +153,7 @@ pub(super) enum Standing {
     Unknown,
 }
 
-/// A certificate's status, signed on behalf of its CA.
+/// A certificate's revocation status, from an OCSP response signed by or on behalf of its CA.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Status {
     pub(super) standing: Standing,
@@ -271,8 +271,8 @@ impl Signed {
         self.verifiers(algorithms).next().is_some()
     }
 
-    /// Returns the verifiers for this signature's algorithm. There can be several, because `algorithms` may have one
-    /// for each type of key.
+    /// Returns the verifiers that support the algorithm of this signature. There can be several, because `algorithms`
+    /// may contain a separate verifier for each type of key.
     fn verifiers(
         &self,
         algorithms: &WebPkiSupportedAlgorithms,

@@ -133,8 +133,9 @@ fn names_itself(certificate: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == certificate.subject().as_raw()
 }
 
-/// Returns whether `issuer` could have issued `certificate`. The names must match. If both certificates have a key
-/// identifier, the identifiers must match too, because a renewed authority often keeps its name.
+/// Returns whether `issuer` could have issued `certificate`. The subject of `issuer` must match the issuer name in
+/// `certificate`. If both certificates have a key identifier, these must match too, because a CA often keeps its name
+/// when it gets a new key.
 fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let own = issuer
         .extensions()

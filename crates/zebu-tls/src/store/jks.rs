@@ -10,7 +10,7 @@ use zebu_proto::Secret;
 
 use super::{Certificate, Contents, KeyForm, Problem, SealedKey};
 
-/// String that is hashed together with the password for the checksum.
+/// A fixed string that the JKS format hashes together with the password when computing the file's checksum.
 const WHITENER: &[u8] = b"Mighty Aphrodite";
 /// Length of a SHA-1 hash. Also the length of the file checksum, and of each key's checksum and salt.
 const HASH_BYTES: usize = 20;
@@ -160,7 +160,8 @@ mod tests {
             for change in [0x01, 0x80, 0xff] {
                 let mut damaged = sealed.clone();
                 damaged[at] ^= change;
-                // Decryption may succeed despite the damage, because a change to the algorithm's name has no effect.
+                // Ignore the result. Decryption can still succeed if the damaged byte is part of the algorithm
+                // identifier.
                 let _ = open_key(&damaged, &password);
             }
         }

@@ -91,7 +91,7 @@ impl StoreFile {
         }
     }
 
-    /// Returns the format the user probably expects, based on the settings or, failing that, the file name.
+    /// Returns the store format that the user probably intended, judging by the settings or else by the file name.
     fn expected_format(&self) -> &'static str {
         let extension = self.path.extension().unwrap_or_default().to_ascii_lowercase();
         match (self.format, extension.to_str()) {
@@ -147,7 +147,8 @@ struct SealedKey {
 }
 
 enum KeyForm {
-    /// A key that is not encrypted separately from the store. The store's password has already been checked.
+    /// A private key with no encryption of its own. The password of the store that contained it has already been
+    /// checked.
     Plain(PrivateKeyDer<'static>),
     /// An unencrypted PEM key.
     PlainPem(PrivateKeyDer<'static>),
@@ -177,7 +178,7 @@ impl SealedKey {
             KeyForm::Jks(sealed) => jks::open_key(sealed, password),
         };
         opened.map_err(|problem| match problem {
-            // This password has already opened the store, so the key must be encrypted with a different password.
+            // The password was correct for the store itself, so the key inside must have a different password.
             Problem::WrongPassword if matches!(self.form, KeyForm::Jks(_)) => Problem::KeyPassword(self.name.clone()),
             // The key is encrypted with an outdated algorithm, such as DES with MD5.
             Problem::Unsupported { .. } => OLD_ENCRYPTION,
@@ -223,8 +224,8 @@ impl Kind {
             [0xce, 0xce, 0xce, 0xce, ..] => Some(Self::Jceks),
             _ if pem::is_pem(bytes) => Some(Self::Pem),
             [0x30, length, rest @ ..] => {
-                // The tag of the first inner element distinguishes the formats: it is a version number in PKCS12, and a
-                // sequence in certificates and BCFKS.
+                // PKCS12 files, certificates and BCFKS key stores all start with a DER sequence. Tell them apart by the
+                // first element inside it: a version number in PKCS12, and another sequence in the other two.
                 let length_bytes = if *length < 0x80 { 0 } else { usize::from(length & 0x7f) };
                 match rest.get(length_bytes) {
                     Some(0x02) => Some(Self::Pkcs12),

@@ -13,10 +13,10 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
         return Err(Problem::Truncated);
     }
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.reveal()).map_err(|error| problem(&error, password))?;
-    // Java marks trusted certificates, but OpenSSL does not. So if nothing is marked and the file has no private key,
-    // trust all its certificates. If the file has a key, the unmarked certificates are that key's chain and are not
-    // trusted: the chain may include a public authority, and every certificate from that authority would then be
-    // accepted.
+    // Java marks trusted certificates in a PKCS12 file, but OpenSSL does not. So if nothing is marked and the file has
+    // no private key, trust all its certificates. If the file has a key, the unmarked certificates are that key's
+    // chain, and must not be trusted. The chain may include a public CA, and trusting it would admit every certificate
+    // that this CA has issued.
     let all_are_trusted = archive.keys.is_empty() && archive.certs.iter().all(|bag| !bag.trusted);
     let keys = archive.keys.into_iter().enumerate().map(|(index, bag)| SealedKey {
         name: bag.friendly_name.unwrap_or_else(|| format!("key {}", index + 1)),
@@ -32,8 +32,8 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
     })
 }
 
-/// Decrypts an `EncryptedPrivateKeyInfo`. The library can read such keys from PKCS12 files, so this function wraps the
-/// key in a PKCS12 file.
+/// Decrypts a private key in `EncryptedPrivateKeyInfo` format. The PKCS12 library can decrypt such a key when it is
+/// inside a PKCS12 file, so this function builds such a file in memory around the key.
 pub(super) fn open_key(sealed: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, Problem> {
     const VERSION: &[u8] = &[0x02, 1, 3];
     /// 1.2.840.113549.1.7.1
@@ -71,7 +71,7 @@ const UNSUPPORTED: Problem = Problem::Unsupported {
 
 fn problem(error: &Error, password: &Secret) -> Problem {
     match error {
-        // The library reports an unsupported algorithm only in the text of this error.
+        // The library has no separate error type for an unsupported algorithm, so look for it in the error message.
         Error::Pkcs5Error(text) if text.contains("unsupported") => UNSUPPORTED,
         // If the file has no checksum, the only sign of a wrong password is that the decrypted content is invalid.
         Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) | Error::InvalidPrivateKey => {

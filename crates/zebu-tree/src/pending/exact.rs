@@ -10,8 +10,9 @@ use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Tree, digest, quota};
 
 impl Pending {
-    /// Returns a single transaction that makes all `changes`, without checking permissions or quotas. Versions are
-    /// written as given. A create raises the parent's child counter to the given value, but always by at least 1.
+    /// Returns a single transaction that makes all `changes`, without checking permissions or quotas. Version numbers
+    /// are written exactly as given. Creating a node raises its parent's child counter (`cversion`) to the value given
+    /// in the change, and always by at least 1.
     ///
     /// Skips changes that are no longer possible, for example because a node has since expired. If none remain, returns
     /// `None` without using the zxid.

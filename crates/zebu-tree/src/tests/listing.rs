@@ -25,7 +25,8 @@ fn names(listing: &Listing) -> BTreeSet<String> {
     names
 }
 
-/// Nodes are created and deleted after each batch is read, some of them in pages that have already been read.
+/// The child list is read in batches, and nodes are created and deleted between batches. Some of these changes affect
+/// parts of the list that have already been read.
 #[test]
 fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     let mut bench = Bench::new(Settings::default());
@@ -57,7 +58,7 @@ fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     assert_eq!(names(&listing).len(), 6667);
 }
 
-/// Counts the bytes that belong to the tree separately from all other bytes.
+/// A writer that only counts bytes. It keeps two totals: bytes shared with the tree's own data, and all other bytes.
 #[derive(Default)]
 struct Measured {
     of_tree: usize,
@@ -78,7 +79,8 @@ impl Write for Measured {
     }
 }
 
-/// The encoded child list is not part of the tree, so it counts as additional memory even when replies share it.
+/// An encoded child list is a copy, not part of the tree. It must therefore count as extra memory, even if several
+/// replies share the same copy.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

@@ -16,7 +16,8 @@ use zebu_proto::{AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, SessionId
 
 use crate::{Loader, Outcome, Pending, RequestContext, Settings, Tree, digest};
 
-/// A minimal standalone server: only the tree and the transactions in flight.
+/// A minimal stand-in for a standalone server. It has only the tree and the transactions that are prepared but not yet
+/// applied.
 struct Bench {
     tree: Tree,
     pending: Pending,

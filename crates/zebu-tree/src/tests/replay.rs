@@ -1,4 +1,5 @@
-//! Tests for quotas, and for replaying transactions onto a state that already contains later ones.
+//! Tests for quotas, and for replaying transactions onto a tree that already reflects them and the transactions after
+//! them.
 
 use alloc::format;
 

@@ -26,8 +26,9 @@ fn with_ttl_nodes() -> Settings {
     }
 }
 
-/// All of a transaction's records in `Pending` have the same zxid. In a large table, many of them also share the hash
-/// bits that select their bucket. Removing a record must therefore compare the whole hash.
+/// `Pending` keeps a hash table with one record per changed node, and all records of one transaction have the same
+/// zxid. In a large table, many of them also share the hash bits that select their bucket. To remove the right record,
+/// the whole hash must be compared.
 #[test]
 fn nothing_is_pending_after_the_last_transaction_is_applied() {
     let mut bench = Bench::new(Settings::default());

@@ -27,7 +27,8 @@ fn descendants_counted_by_slot_match_a_walk() {
     let mut bench = Bench::new(Settings::default());
     let mut paths = alloc::vec![String::new()];
     for number in 0..3000_usize {
-        // Mix deeply nested nodes with siblings. Together they need more than one chunk of slots.
+        // Create a mix of deeply nested nodes and siblings, enough that the node storage must grow beyond its first
+        // allocation.
         let parent = &paths[(number * 7919) % paths.len()];
         let path = alloc::format!("{parent}/{number}");
         bench.run(&create(&path, CreateMode::Persistent));

@@ -1,4 +1,4 @@
-//! Runs the tree side by side with its twin, a simple reference implementation.
+//! Runs the tree side by side with a simple reference implementation, called the twin, and checks that they agree.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -145,7 +145,7 @@ pub(crate) fn path(random: &mut Random, quotas: QuotaNodes) -> String {
         }
     }
     if quotas == QuotaNodes::Free && random.one_in(4) {
-        // Turn the path into that of a quota node or one of its ancestors.
+        // Move the path below `/zookeeper/quota`, and sometimes make it a `zookeeper_limits` or `zookeeper_stats` node.
         path.insert_str(0, "/zookeeper/quota");
         match random.below(3) {
             0 => path.push_str("/zookeeper_limits"),

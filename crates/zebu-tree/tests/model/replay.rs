@@ -1,4 +1,4 @@
-//! Replays transactions onto states that already contain them.
+//! Tests replaying transactions onto a tree that already reflects them.
 
 use zebu_proto::txn::TxnRecord;
 use zebu_tree::{Settings, Tree};
@@ -69,8 +69,9 @@ fn replay_onto_any_later_state_gives_the_same_result() {
 fn dump(tree: &Tree, quotas: QuotaNodes) -> Dump {
     match quotas {
         QuotaNodes::Fixed => Dump::of(tree),
-        // Recorded usage can depend on changes made while the quota had no limits, or while a nested quota covered the
-        // changed node. Replay does not reproduce such usage, either here or in Java ZooKeeper.
+        // Leave quota usage out of the comparison. The recorded usage can depend on writes made while the quota had no
+        // limits, or while a nested quota covered the written node. Replay does not reproduce such values, either here
+        // or in Java ZooKeeper.
         QuotaNodes::Free => Dump::of(tree).without_usage(),
     }
 }

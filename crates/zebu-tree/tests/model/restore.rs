@@ -222,7 +222,7 @@ fn create(path: &str, mode: CreateMode, ttl_ms: i64) -> Request<'_> {
     })
 }
 
-/// Returns a tree with a queue that has had ten nodes added and then deleted.
+/// Returns a tree with a queue node under which ten children were created and then deleted.
 fn with_used_queue(settings: Settings) -> Tree {
     let mut server = Server::new(Tree::new(settings));
     server.run(&create("/queue", CreateMode::Persistent, -1));
@@ -327,7 +327,8 @@ fn ttl_nodes_are_restored_by_a_server_that_does_not_know_them() {
     assert_eq!(server.tree.hidden_ttl_nodes(), 2);
     assert!(server.tree.node("/ttl/child").is_some());
     assert!(server.tree.node("/ephemeral").is_none());
-    // The restore writes both TTLs in the current format. This must not count as a difference from the snapshot.
+    // Restoring again must find no differences, even though the first restore wrote both TTLs in the current format
+    // instead of copying the snapshot's encoding.
     assert!(server.restore(wanted(), &mut Random::new(1)).is_empty());
 }
 

@@ -352,7 +352,7 @@ pub(crate) fn parent_of(path: &str) -> &str {
     &path[..path.rfind('/').unwrap()]
 }
 
-/// Returns the path to which the quota nodes below `path` apply.
+/// Returns the path that a quota applies to, given the `path` of its definition below `/zookeeper/quota`.
 fn limited_by(path: &str) -> Option<&str> {
     let limited = path.strip_prefix("/zookeeper/quota")?;
     limited.starts_with('/').then_some(limited)

@@ -9,7 +9,8 @@ use zebu_tree::{RequestContext, Settings};
 
 use crate::state::{Node, State, pairs, parent_of, text};
 
-/// A leader's two states: one after all applied transactions, and one after all prepared transactions.
+/// The reference implementation of a leader. It keeps two copies of the state: one with only the applied transactions,
+/// and one that also includes all prepared transactions.
 pub(crate) struct Twin {
     pub(crate) applied: State,
     pub(crate) decided: State,

@@ -120,7 +120,7 @@ fn an_established_leader_is_joined_only_if_it_says_so_itself() {
     assert_eq!(election.receive(Sid(2), &following, Millis(3), &mut out), FOLLOWS);
     assert_eq!(election.round(), 9);
 
-    // Votes from another round cannot elect this server.
+    // Votes for this server do not make it the leader if they come from a different election round.
     let mut election = looking();
     let stale = says(PeerState::Following, vote(1, 50), 9);
     for sid in [2, 3] {
@@ -191,8 +191,8 @@ fn a_change_unknown_to_others_does_not_keep_a_server_from_the_leader() {
     assert_eq!(election.receive(Sid(3), &leading, Millis(1), &mut out), FOLLOWS);
 }
 
-/// Found by the simulator: two servers replied to each other's replies endlessly, because one of them did not know the
-/// other.
+/// Found by the simulator: two servers replied to each other's replies endlessly, because one of them was missing from
+/// the other's configuration.
 #[test]
 fn answers_are_not_answered() {
     let (mut election, mut out) = (looking(), Vec::new());
@@ -209,8 +209,8 @@ fn answers_are_not_answered() {
     let following = says(PeerState::Following, vote(1, 50), 1);
     election.receive(Sid(9), &following, Millis(202), &mut out);
     assert_eq!(out, vec![], "a stranger that does not ask");
-    // Two servers that are looking for a leader might not know about each other. They must not reply to each other
-    // endlessly.
+    // Two servers that are looking for a leader may be missing from each other's configuration. They must not reply to
+    // each other endlessly.
     let asks = says(PeerState::Looking, vote(9, 50), 1);
     for _ in 0..3 {
         election.receive(Sid(9), &asks, Millis(203), &mut out);
@@ -218,7 +218,7 @@ fn answers_are_not_answered() {
     assert_eq!(out.len(), 1, "{out:?}");
 }
 
-/// The voters that a server knows may have left the ensemble long ago.
+/// All the voters in a server's outdated configuration may have left the ensemble long ago.
 #[test]
 fn observers_are_asked_when_the_voters_do_not_elect_a_leader() {
     let mut config = QuorumConfig::clone(members().committed());

@@ -152,7 +152,8 @@ impl Leader {
         self.check_handed_over(out);
     }
 
-    /// Returns the learners that receive commits without delay, in the order of their ids.
+    /// Returns the learners to send commits to right away, in order of their ids. Followers that are still
+    /// synchronizing are left out, because their commits are held back.
     fn recipients(&self) -> Vec<Recipient> {
         let is_told =
             |learner: &Learner| learner.is_forwarding() && (!learner.waits_for_commits() || self.commits_early());
@@ -217,8 +218,8 @@ impl Leader {
             if zxid != start {
                 return self.close(id, "the learner acknowledged another epoch", out);
             }
-            // A learner acknowledges the epoch twice: after receiving the history, and again after UPTODATE. Only the
-            // first acknowledgement counts here.
+            // A learner sends an ACK for the epoch's starting zxid twice: after receiving the history, and again after
+            // UPTODATE. Only the first ACK marks it as synchronized.
             if learner.stage == Stage::Syncing {
                 learner.stage = Stage::Synced;
                 learner.catch_up = None;
@@ -239,8 +240,8 @@ impl Leader {
         if zxid > last_proposed {
             return self.close(id, "the learner acknowledged what was never proposed", out);
         }
-        // Java followers may acknowledge a proposal before they acknowledge the history. `commit` counts the
-        // acknowledgement once the follower is synchronized.
+        // A Java follower may acknowledge a proposal before it acknowledges the leader's history (`NEWLEADER`). Record
+        // the acknowledgement now. `commit` counts it once the follower is synchronized.
         if zxid.epoch() == self.epoch {
             learner.note_acked(zxid);
             self.commit(out);
@@ -272,8 +273,8 @@ impl Learner {
         self.acked = self.acked.max(zxid);
         self.unacked = match self.unacked {
             Some([_, newest]) if newest.0 <= zxid => None,
-            // Send times are stored only for the oldest and the newest proposal. The oldest is now acknowledged, so use
-            // the send time of the newest for all that remain.
+            // Send times are stored only for the oldest and the newest unacknowledged proposal. The oldest has now been
+            // acknowledged, so treat all remaining proposals as if they had been sent at the same time as the newest.
             Some([oldest, newest]) if oldest.0 <= zxid => Some([newest; 2]),
             unacked => unacked,
         };

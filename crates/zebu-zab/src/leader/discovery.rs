@@ -7,8 +7,8 @@ use crate::history::NO_HISTORY;
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
-/// Highest epoch allowed in a configuration's version. Anything higher must be an operator error, such as a wrong
-/// version in a file name. Even with an election every second, reaching this epoch takes 34 years.
+/// Highest epoch allowed in a configuration's version, which is a zxid. A higher one must be an operator error, such as
+/// a wrong version in a file name. Even with an election every second, reaching this epoch would take 34 years.
 const CONFIG_EPOCH_MAX: Epoch = Epoch(1 << 30);
 
 /// Returns the lowest epoch that a new leader may use. `accepted` is the last epoch that the leader accepted.
@@ -86,7 +86,8 @@ impl Leader {
         }
     }
 
-    /// Records the epoch of a voter's history, as stated in the vote it sent while looking for a leader.
+    /// Records which epoch a voter's history belongs to. The voter reported this epoch in its vote during leader
+    /// election.
     pub(crate) fn note_history(&mut self, sid: Sid, epoch: i64) {
         self.histories.insert(sid, epoch);
     }
@@ -100,7 +101,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether all required quorums are still possible without the voters that support another server.
+    /// Returns whether this leader can still get a quorum in every configuration. Voters that now support another
+    /// server are not counted.
     pub(crate) fn may_get_support(&self, members: &Members) -> bool {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }

@@ -61,9 +61,10 @@ impl Leader {
         self.answer_syncs(out);
     }
 
-    /// Begins a ping round if syncs are waiting for one and the previous round is complete. A round confirms leadership
-    /// only for syncs that arrived before it began, so syncs that arrive during a round share the next one. If each
-    /// sync had its own ping, clients that send nothing but syncs could overload all learners.
+    /// Starts a new round of pings if `sync` requests are waiting and the previous round is complete. Replies from a
+    /// quorum confirm that this server is still the leader, but only for requests that arrived before the round began.
+    /// Requests that arrive during a round therefore share the next one. With a separate round per request, clients
+    /// that send nothing but `sync` could overload all learners.
     fn ping_for_syncs(&mut self, out: &mut Effects) {
         if self.sync_round.is_some_and(|round| !self.has_answered(round)) {
             return;
@@ -97,8 +98,8 @@ impl Leader {
         let (round, zxid) = (self.round, self.last_proposed);
         for (id, learner) in &mut self.learners {
             if learner.is_synced() && is_asked(learner) {
-                // Learners do not answer pings before UPTODATE. Until then a ping only shows that the leader is still
-                // running.
+                // Expect a reply only once the epoch is established, because learners do not answer pings before they
+                // receive UPTODATE. Earlier pings only tell them that the leader is still running.
                 if self.phase == Phase::Broadcast {
                     learner.pings.push_back(round);
                 }
@@ -161,8 +162,8 @@ impl Leader {
                 if is_behind {
                     Some((*id, "the learner did not acknowledge a proposal in time (syncLimit)"))
                 } else {
-                    // A learner that has received the history sends nothing until a quorum has received it too, so do
-                    // not time it out for being silent.
+                    // A synchronized learner has nothing to send until a quorum is synchronized and the epoch is
+                    // established. Do not treat its silence during that time as a timeout.
                     let may_be_silent = learner.is_synced() && self.phase != Phase::Broadcast;
                     (learner.deadline < now && !may_be_silent)
                         .then_some((*id, "the learner was silent for too long (syncLimit)"))
@@ -173,15 +174,17 @@ impl Leader {
             self.close(id, why, out);
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
-            // Also count followers that are still synchronizing, like Java's `Leader.lead`. While they follow this
-            // server, no other server can get a quorum. Resigning would disconnect the clients and restart the tree
-            // transfer. Failed followers eventually time out; until then, commits may be delayed.
+            // When checking for a quorum, also count followers that are still synchronizing, as Java's `Leader.lead`
+            // does. While they follow this server, no other server can get a quorum. Resigning would disconnect the
+            // clients and restart any snapshot transfer. Failed followers eventually time out; until then, commits may
+            // be delayed.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);
             }
             if self.is_survivor() {
-                // Commit the proposals that were waiting for an acknowledgement from the other voter.
+                // This server may now form a quorum alone in its two-voter ensemble. Commit the proposals that were
+                // waiting for the other voter's acknowledgement.
                 self.commit(out);
             }
         }

@@ -37,7 +37,8 @@ pub struct SyncId(pub u64);
 pub struct Times {
     /// `tickTime`, milliseconds.
     pub tick_ms: u64,
-    /// `initLimit`, in ticks: maximum duration of each phase before the epoch is established.
+    /// `initLimit`, in ticks: the time limit for each of the phases that a new leader goes through before its epoch is
+    /// established.
     pub init_limit: u64,
     /// `syncLimit`, in ticks: how long a learner may stay silent.
     pub sync_limit: u64,
@@ -108,8 +109,9 @@ enum Stage {
     /// The learner has accepted the epoch and is waiting for the leader to synchronize it.
     Promised {
         last_zxid: Zxid,
-        /// Whether this acceptance counts towards a quorum. `false` if the learner may have promised this epoch or a
-        /// later one to another leader: it had already accepted this epoch, or it has lost its data.
+        /// Whether the learner's acceptance of the new epoch counts towards a quorum. It does not if the learner had
+        /// already accepted this epoch, or has lost its data. In either case, the learner may have accepted this epoch
+        /// or a later one from another leader.
         ///
         /// Source: `Leader.waitForEpochAck`.
         is_promise: bool,
@@ -136,8 +138,8 @@ struct Learner {
     pings: VecDeque<u64>,
     /// Last ping round that the learner has answered.
     answered_round: u64,
-    /// Last transaction in the history at the time the learner was registered for new proposals. Once the learner has
-    /// acknowledged `NEWLEADER`, it has all transactions up to this one.
+    /// Last transaction in the leader's history at the moment the leader began forwarding new proposals to this
+    /// learner. Once the learner has acknowledged `NEWLEADER`, it has all transactions up to this one.
     history_end: Zxid,
     /// Progress of sending the history to the learner. `None` once the learner has acknowledged the history.
     catch_up: Option<CatchUp>,
@@ -172,11 +174,11 @@ struct PendingSync {
     id: SyncId,
     /// The latest proposal at the time the sync arrived.
     last_proposed: Zxid,
-    /// Number of the first ping round that begins after the sync arrived.
+    /// Number of the first round of pings sent after the `sync` request arrived.
     round: u64,
 }
 
-/// The state of a server's data when an election begins.
+/// A server's own epochs and last zxid at the start of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnHistory {
     /// `acceptedEpoch`.
@@ -212,7 +214,7 @@ pub struct Leader {
     /// The ping round that is confirming leadership for waiting `sync` requests. `None` once a quorum has answered it.
     sync_round: Option<u64>,
     syncs: VecDeque<PendingSync>,
-    /// Whether the driver reads the on-disk log for learners.
+    /// Whether the on-disk log can be read for learners that need transactions no longer held in memory.
     reads_log: bool,
     log_reads: LogReads,
     sync_limits: SyncLimits,
@@ -225,22 +227,26 @@ pub struct Leader {
     /// Whether the committed configuration names another leader. If so, this server stops committing, and steps down
     /// once its learners have disconnected or after at most one tick.
     is_retired: bool,
-    /// Time of the first tick after the committed configuration named another leader.
+    /// When the timer first fired after the committed configuration named another leader. This server steps down at
+    /// most one tick later.
     retired_since: Option<Millis>,
-    /// For each voter synchronized by this leader, the last transaction that the voter may have only in a snapshot and
-    /// not in its log. All later transactions were sent as proposals, so they are in the voter's log.
+    /// For each voter that this leader has synchronized, a zxid after which the voter's log is known to be complete,
+    /// because all later transactions were sent to it as proposals. Transactions up to this zxid may be only in the
+    /// voter's snapshot.
     logged_after: BTreeMap<Sid, Zxid>,
     /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
     histories: BTreeMap<Sid, i64>,
     /// Voters that had a longer history than this server when they connected.
     ahead: BTreeSet<Sid>,
-    /// Voters that have supported another server since this one was elected.
+    /// Voters that have switched their support to another server since this server was elected.
     elsewhere: BTreeSet<Sid>,
-    /// Whether the oracle allows this server to form a quorum on its own in a two-voter ensemble.
+    /// Whether this server may form a quorum on its own in a two-voter ensemble, as decided by the external tie-breaker
+    /// (the oracle, `oraclePath`).
     may_lead_alone: bool,
     /// Whether this server was elected without the other voter's vote, in a two-voter ensemble.
     is_elected_alone: bool,
-    /// Zxid counter value at which this leader hands over leadership.
+    /// When the counter part of the zxid reaches this value, the leader steps down so that the counter does not
+    /// overflow.
     counter_end: u32,
     #[cfg(feature = "faults")]
     ignores_later_epochs: bool,
@@ -248,9 +254,9 @@ pub struct Leader {
     commits_early: bool,
 }
 
-/// Zxid counter value at which a leader hands over. A handover can take one and a half ticks, during which the leader's
-/// own clients continue to write. The remaining zxids cover that time: they last more than three seconds at a million
-/// transactions per second.
+/// The leader steps down when the counter part of the zxid reaches this value, so that the counter does not overflow.
+/// Stepping down can take one and a half ticks, during which the leader's own clients continue to write. The remaining
+/// zxids cover that time: they last more than three seconds at a million transactions per second.
 const COUNTER_END: u32 = 0xff00_0000;
 
 type Effects = Vec<RoleOutput<LeaderEffect>>;
@@ -461,7 +467,7 @@ impl Leader {
         }
     }
 
-    /// Returns this server and the followers for which `has` is true, excluding observers.
+    /// Returns the ids of this server and of the followers that satisfy the predicate `has`. Observers are left out.
     fn count(&self, has: impl Fn(&Learner) -> bool) -> BTreeSet<Sid> {
         self.count_all(|learner| !learner.is_observer && has(learner))
     }

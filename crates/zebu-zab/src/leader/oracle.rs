@@ -1,5 +1,5 @@
-//! Two-server ensembles with an oracle (`oraclePath`), which permits one server, the survivor, to continue without the
-//! other.
+//! Support for two-server ensembles with an external tie-breaker, called the oracle (`oraclePath`). The oracle can
+//! permit one server, the survivor, to continue without the other.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.flexible.QuorumOracleMaj`.
 
@@ -36,8 +36,8 @@ impl Leader {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether this server may use the oracle's permission to form a quorum without the voter `other`. It no
-    /// longer may once `other` has the whole history.
+    /// Returns whether this server may use the oracle's permission to form a quorum without the voter `other`. The
+    /// permission no longer applies once `other` is synchronized with this leader.
     ///
     /// A leader elected by both servers waits for the other server before the epoch begins. Java ZooKeeper does not
     /// wait, and can lose transactions that only the other server has.

@@ -46,8 +46,8 @@ impl Leader {
         followers.map(|(sid, _)| sid).chain([self.me]).collect()
     }
 
-    /// Returns the members that are not connected to this leader, at most once per `syncLimit`. The caller sends them
-    /// the configuration.
+    /// Returns the members that are not connected to this leader, so that the caller can send them the current
+    /// configuration. Does so at most once per `syncLimit`; other calls return an empty list.
     ///
     /// A server that missed some configuration changes may know only voters that have since left the ensemble. With
     /// Java ZooKeeper, that server never finds the ensemble again.
@@ -64,8 +64,9 @@ impl Leader {
             .collect()
     }
 
-    /// If the configuration has no version yet, uses the first zxid of this epoch as its version, so that other servers
-    /// can tell that the configuration is active. A quorum accepts the configuration together with the history.
+    /// If the configuration has no version yet, gives it the first zxid of this epoch as its version. The version tells
+    /// other servers that the configuration is in use. Learners receive and accept it when they synchronize with this
+    /// leader.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;
@@ -111,8 +112,8 @@ impl Leader {
         leader
     }
 
-    /// Of the servers eligible to lead under this configuration, returns the one that has acknowledged the most
-    /// proposals.
+    /// Chooses the next leader for `config`: the synchronized follower with the highest acknowledged zxid, among those
+    /// eligible to lead. Returns this server if there is no such follower.
     fn successor(&self, config: &QuorumConfig) -> Sid {
         let candidates = self
             .learners

@@ -23,8 +23,8 @@ impl Leader {
         let catch_up = CatchUp::new(id, last_zxid).logged_after(logged_after);
         let catch_up = learner.catch_up.insert(catch_up);
         let mut sent = Vec::new();
-        // A learner whose last zxid equals the last committed zxid is up to date. That zxid may just mark the start of
-        // this epoch, in which case it is not in `history`.
+        // A learner whose last zxid equals the last committed zxid is up to date. Handle this case separately, because
+        // that zxid may only mark the start of this epoch, and `history` then has no entry for it.
         let next = if last_zxid == self.last_committed {
             catch_up.begin_complete(committed, &mut sent)
         } else {
@@ -90,7 +90,7 @@ impl Leader {
             .keep_after(catching_up.filter_map(CatchUp::needed_after).min());
     }
 
-    /// Registers a learner to receive new proposals. Called when the whole history has been sent to it.
+    /// Starts forwarding new proposals to a learner. Called once the leader's whole history has been sent to it.
     fn register(&mut self, id: LearnerId, now: Millis, out: &mut Effects) {
         let Some(learner) = self.learners.get_mut(&id) else {
             return;

@@ -267,8 +267,9 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
     ));
 }
 
-/// The follower has logged proposals that are not committed yet. If it received the last committed transaction while
-/// synchronizing, that transaction may be missing from its log.
+/// A follower restarts with uncommitted proposals in its log. It can truncate its log back to the last committed
+/// transaction only if it received that transaction as a proposal. If it received it while synchronizing, the
+/// transaction may be missing from its log.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -466,8 +467,8 @@ fn a_leader_without_a_quorum_resigns() {
     bench.leader.lost(TWO, &mut vec![]);
     assert!(resigns(&bench.tick(100)));
 
-    // In the first case, the only follower is silent. In the second, it replies to pings but does not acknowledge
-    // proposals.
+    // The leader must resign in both of the following cases: its only follower goes silent, or that follower replies to
+    // pings but does not acknowledge proposals.
     let mut bench = Bench::leading();
     bench.hear(TWO, &ack(zxid(2, 0)));
     assert!(resigns(&bench.tick(TIMES.sync_ms() + 1)));
@@ -497,7 +498,7 @@ fn txn(counter: i64) -> Proposal {
     proposal(zxid(1, counter))
 }
 
-/// Returns the log read that the leader requests for server 3 before sending it anything.
+/// Returns the first log read request that the leader is expected to issue when it synchronizes server 3.
 const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     LogRead {
         learner: THREE,
@@ -520,7 +521,7 @@ fn transactions_that_left_memory_reach_a_learner_from_the_log() {
     assert_eq!(behind(&mut bench), vec![]);
     assert_eq!(bench.leader.next_log_read(), Some(first_read(zxid(0, 7), LAST)));
     assert_eq!(bench.leader.next_log_read(), None);
-    // The learner receives no proposals until the kind of synchronization is chosen.
+    // The learner receives no proposals until the leader has chosen between DIFF, TRUNC and SNAP.
     assert!(
         !bench
             .propose(zxid(2, 1))

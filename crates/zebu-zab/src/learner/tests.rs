@@ -42,7 +42,7 @@ impl Follower {
         Self::with_epochs(Epoch(1), Epoch(2))
     }
 
-    /// Creates a follower connecting to a leader whose epoch is `leaders`. `own` is used as both the follower's
+    /// Creates a follower that is connecting to a leader. `leaders` is the leader's epoch. `own` is both the follower's
     /// accepted epoch and its current epoch.
     fn with_epochs(own: Epoch, leaders: Epoch) -> Self {
         let own = OwnHistory {
@@ -117,7 +117,7 @@ fn the_history_is_durable_before_the_epoch_and_the_epoch_before_its_acknowledgem
     assert_eq!(follower.hear(LeaderMessage::Diff { zxid: zxid(1, 7) }), vec![]);
     assert_eq!(follower.hear(proposal(zxid(1, 6))), vec![]);
     assert_eq!(follower.hear(LeaderMessage::Commit { zxid: zxid(1, 6) }), vec![]);
-    // This proposal was outstanding when the leader registered the follower.
+    // This proposal was still uncommitted when the leader began forwarding proposals to the follower.
     assert_eq!(follower.hear(proposal(zxid(2, 1))), vec![]);
     assert_eq!(follower.hear(new_leader(Epoch(2))), vec![append(zxid(1, 6))]);
     assert_eq!(

@@ -82,7 +82,8 @@ const VALID: Content = Content {
 };
 
 impl Content {
-    /// `certificate` is the signer's certificate to include in the response, if any.
+    /// Builds and signs the OCSP response to `request`. If `certificate` is given, the response includes it as the
+    /// signer's certificate.
     fn sign(&self, request: &[u8], key: &KeyPair, certificate: Option<&[u8]>) -> Vec<u8> {
         let mut id = Request::from_der(request).unwrap().content.questions.remove(0).id;
         if self.is_for_another {

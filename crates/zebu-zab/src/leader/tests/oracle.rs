@@ -12,7 +12,7 @@ fn survivor() -> (Bench, Effects) {
     (bench, out)
 }
 
-/// Like [`survivor`], but with an established epoch.
+/// Creates server 1 as the leader of a two-server ensemble without server 2, and establishes its epoch.
 fn leading_alone() -> Bench {
     let (mut bench, _) = survivor();
     bench.accepted();

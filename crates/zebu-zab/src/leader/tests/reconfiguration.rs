@@ -239,7 +239,8 @@ fn a_leader_that_moves_to_another_address_is_replaced() {
     assert!(committed.iter().any(is_named), "{committed:?}");
 }
 
-/// ZOOKEEPER-1783: a new server also starts with version 0, so the first configuration needs a different version.
+/// ZOOKEEPER-1783: a newly added server starts with configuration version 0, so the ensemble's first configuration
+/// needs a different version.
 #[test]
 fn the_first_configuration_gets_a_number_with_its_first_epoch() {
     let members = Members::dynamic(config(&[1, 2, 3], Zxid::ZERO), None);
@@ -346,8 +347,8 @@ fn a_leader_that_finishes_its_own_removal_does_not_serve() {
     assert!(resigns(&out));
 }
 
-/// Found by the simulator: a leader that was itself added by the unfinished configuration change accepted followers but
-/// did not serve clients, because it was treated as a server that was leaving the ensemble.
+/// Found by the simulator: a new leader had joined the ensemble through a configuration change that was not committed
+/// yet. It was mistaken for a server that was leaving the ensemble, so it accepted followers but never served clients.
 #[test]
 fn a_server_that_joins_with_the_change_it_finishes_leads() {
     let change = config(&[1, 4, 5], LAST);
@@ -408,7 +409,8 @@ fn members_without_a_connection_are_called_once_in_each_sync_limit() {
     assert_eq!(bench.leader.take_members_to_call(later), []);
     assert_eq!(bench.leader.take_members_to_call(later.plus(sync_ms)), [Sid(3)]);
 
-    // If the membership is fixed, no server can have missed a change, so the leader notifies nobody.
+    // If reconfiguration is disabled, no server can have missed a change, so the leader does not send the configuration
+    // to disconnected members.
     let mut bench = Bench::leading();
     assert_eq!(bench.leader.take_members_to_call(later), []);
 }
