@@ -19,17 +19,18 @@ pub struct Rope {
     chunk_bytes: usize,
     /// Bytes in the shared chunks.
     shared_bytes: usize,
-    /// Number of chunks removed from the front so far. Adding this to a chunk's index gives a number that does not
-    /// change as earlier chunks are removed.
+    /// Number of chunks removed from the front of `chunks` so far. A chunk's index plus this number gives an absolute
+    /// position, which stays the same as earlier chunks are removed.
     taken: usize,
 }
 
 /// A position in a [`Rope`].
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    /// Number of chunks before the marked position, including those already removed from the front of the rope.
+    /// Number of chunks that the rope had when this position was saved, including chunks already removed from its
+    /// front.
     chunks: usize,
-    /// Byte offset of the marked position from the end of those chunks.
+    /// Length of the rope's `tail` buffer, in bytes, when this position was saved.
     tail: usize,
 }
 
@@ -39,13 +40,14 @@ pub enum Chunk {
     Owned(Vec<u8>),
     /// A node's data.
     Shared(Value),
-    /// A value that is not part of the tree, such as a piece of a long child list. Its bytes are included in the count
-    /// of copied bytes, even if several replies share them.
+    /// A value that is not stored in the tree, such as a piece of a long list of children. It takes up extra memory, so
+    /// `Rope::copied` counts its bytes, even if several replies share them.
     Counted(Value),
 }
 
 impl Chunk {
-    /// Drops the first `offset` bytes if that frees a lot of memory. Returns the new offset of the remaining bytes.
+    /// Frees memory by dropping the chunk's first `offset` bytes, but only if the remaining bytes fill a small part of
+    /// the buffer. Returns the offset at which the remaining bytes now start.
     #[must_use]
     pub fn shrink(&mut self, offset: usize) -> usize {
         match self {
@@ -86,7 +88,7 @@ impl Rope {
         self.len() == 0
     }
 
-    /// Appends a frame that consists of a reply header and the output of `body`.
+    /// Appends a reply frame: `header`, followed by whatever the `body` closure writes.
     pub fn reply(&mut self, header: ReplyHeader, body: impl FnOnce(&mut Self)) {
         self.frame(|rope| {
             header.encode(rope);
@@ -94,7 +96,7 @@ impl Rope {
         });
     }
 
-    /// Appends a frame that contains the output of `payload`.
+    /// Appends a frame: a length prefix, followed by whatever the `payload` closure writes.
     pub fn frame(&mut self, payload: impl FnOnce(&mut Self)) {
         let len_before = self.len();
         let chunk = self.taken + self.chunks.len();
@@ -118,8 +120,8 @@ impl Rope {
         }
         self.chunk_bytes += self.tail.len();
         let bytes = if is_mostly_room(&self.tail, 0) {
-            // Copy the few bytes that precede a large value. Otherwise their buffer, which may be large, would stay
-            // allocated until they are sent.
+            // If `tail` is mostly spare capacity, copy its bytes into a buffer of the right size. Otherwise a large
+            // buffer would stay allocated until these few bytes are sent.
             let bytes = self.tail.to_vec();
             self.tail.clear();
             bytes
@@ -186,8 +188,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Turn each removed chunk back into `tail`. The one removed last starts with the bytes that were written
-            // before `mark`.
+            // Make each removed chunk the new `tail`. After the loop, `tail` starts with the bytes that it held when
+            // `mark` was created, so truncating it restores that state.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

@@ -3,19 +3,20 @@
 
 use zebu_proto::Millis;
 
-/// Time allowed for reading the messages that arrived during a pause.
+/// Time allowed for reading the messages that arrived while this process was paused.
 const CATCH_UP_MS: u64 = 100;
 
 /// Decides when timeouts may be checked.
 #[derive(Debug, Default)]
 pub struct Punctuality {
-    /// After a pause, no timeouts are checked before this time.
+    /// Set when this process is found to have been paused. No timeouts are checked before this time.
     catches_up_until: Option<Millis>,
 }
 
 impl Punctuality {
-    /// Returns whether the timeouts that were due at `due` may be checked now. If the check is late by `late_ms` or
-    /// more, the process was probably paused, so this postpones the check briefly and returns `false`.
+    /// Returns whether a timeout check scheduled for `due` may run now. If the check is late by `late_ms` or more, the
+    /// process was probably paused. In that case, this returns `false` and postpones the check briefly, so that waiting
+    /// messages can be read first.
     pub fn try_begin_check(&mut self, due: Millis, now: Millis, late_ms: u64) -> bool {
         match self.catches_up_until {
             Some(until) if now < until => false,
@@ -31,7 +32,7 @@ impl Punctuality {
         }
     }
 
-    /// Returns when to run work scheduled for `due`. After a pause, this may be later than `due`.
+    /// Returns when to run work scheduled for `due`. This may be later than `due` if the process has just been paused.
     #[must_use]
     pub fn postpone(&self, due: Millis) -> Millis {
         self.catches_up_until.map_or(due, |until| until.max(due))

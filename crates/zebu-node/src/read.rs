@@ -1,4 +1,4 @@
-//! Answers the requests that need only the applied state, such as reads.
+//! Answers requests, such as reads, that only need the current tree and do not create a transaction.
 
 use alloc::borrow::Cow;
 use alloc::string::String;
@@ -22,7 +22,7 @@ use crate::watch::{WatchMode, WatchTable, event_frame};
 pub struct Replica {
     pub(crate) tree: Tree,
     is_serving: bool,
-    /// On a leader, its epoch's first zxid; 0 on any other server.
+    /// If this server is the leader, the zxid that starts its epoch. Otherwise 0.
     led_from: AtomicI64,
 }
 
@@ -62,8 +62,8 @@ const MULTI_READ_FACTOR: usize = 4;
 /// (`i32::MAX`), because the limit is only checked after each result has been appended.
 const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
-/// Maximum number of watches re-registered per call. Writers are blocked during the call, but this many watches take
-/// less than a millisecond, even if the table holds millions.
+/// Maximum number of watches that one call to `Replica::read_set_watches` re-registers. Writes are blocked during that
+/// call, but registering this many watches takes less than a millisecond, even if the watch table holds millions.
 const WATCHES_PER_PORTION: usize = 256;
 
 /// The result of one call to [`Replica::read_set_watches`].
@@ -71,7 +71,8 @@ const WATCHES_PER_PORTION: usize = 256;
 pub struct WatchesResumed {
     /// Whether the request has been answered.
     pub is_answered: bool,
-    /// Number of events that the client missed. They precede the reply in the output.
+    /// Number of watch events that the client missed while it was disconnected. They are written to the output before
+    /// the reply.
     pub events: usize,
     /// Total length of the missed events in bytes, including their frames' length prefixes.
     pub event_bytes: usize,
@@ -99,7 +100,7 @@ impl Replica {
         }
     }
 
-    /// Returns whether clients may read this state. While the server has no leader, the state may contain transactions
+    /// Returns whether clients may read the tree. While the server has no leader, the tree may reflect transactions
     /// that will later be discarded.
     #[must_use]
     pub const fn is_serving(&self) -> bool {
@@ -116,9 +117,9 @@ impl Replica {
         self.led_from.store(first.0, Ordering::Relaxed);
     }
 
-    /// Returns the last zxid as reported to operators. Until the first transaction of its epoch, a leader reports the
-    /// zxid that starts the epoch, although no transaction has that zxid. Followers and observers always report their
-    /// last transaction.
+    /// Returns the last zxid to show to operators. This is normally the zxid of the last transaction. The exception is
+    /// a leader whose epoch has no transactions yet: it reports the zxid that starts the epoch, although no transaction
+    /// has that zxid.
     ///
     /// Source: `Leader.startZkServer`, `Learner.syncWithLeader`.
     #[must_use]
@@ -138,8 +139,8 @@ impl Replica {
         &self.tree
     }
 
-    /// Returns a mutable reference to the tree, for beginning and ending a capture (a point-in-time view used to write
-    /// a snapshot). To apply transactions, use [`Node::commit`](crate::Node::commit) instead.
+    /// Returns a mutable reference to the tree, so that the caller can begin or end the point-in-time view from which a
+    /// snapshot is written. To apply transactions, use [`Node::commit`](crate::Node::commit) instead.
     pub const fn tree_mut(&mut self) -> &mut Tree {
         &mut self.tree
     }
@@ -182,9 +183,10 @@ impl Replica {
         After::Open
     }
 
-    /// Returns the length of the child list or ACL in the reply to this read. Returns `None` if the length exceeds
-    /// `bytes_max`, or if there are too many children to read in one call. All other parts of a reply are either short
-    /// or shared with the tree.
+    /// Returns how many bytes the list of children or the ACL would take up in the reply to a read, or 0 if the reply
+    /// has no such list. Returns `None` if that exceeds `bytes_max`, or if the node has too many children to read in
+    /// one call. Only these lists matter, because all other parts of a reply are either short or shared with the tree
+    /// instead of copied.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
         let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {
@@ -364,7 +366,8 @@ impl Replica {
                 }
                 out.reply(ok, |_| {});
             }
-            // Without SASL, Java ZooKeeper reports success and sends no token. The client then continues without SASL.
+            // If SASL is not configured, Java ZooKeeper answers a SASL request with success and a null token, so do the
+            // same. The client then continues without SASL.
             Request::Sasl { .. } => out.reply(ReplyHeader::ok(xid, Zxid::ZERO), |out| out.buffer(None)),
             // `SetWatches` is handled by `read`.
             Request::SetWatches(_)
@@ -433,8 +436,9 @@ impl Replica {
         Ok((acl, node))
     }
 
-    /// Appends the results of a multiRead. Returns `false` if more than `copied_max` bytes would be copied, not
-    /// counting the longest result. Whether the limit is exceeded does not depend on the order of the elements.
+    /// Appends the results of a multiRead to `out`. Returns `false` if the results would copy more than `copied_max`
+    /// bytes. The longest result does not count towards this limit, and the order of the operations does not affect the
+    /// outcome.
     fn multi_read<C>(
         &self,
         reader: &Reader<'_, C>,
@@ -515,8 +519,9 @@ impl Replica {
         }
     }
 
-    /// Re-registers some of the watches that a client had before losing its connection, or sends the events it missed.
-    /// The request can be answered once all of its watches have been handled.
+    /// Re-registers the next batch of watches that a client had before it lost its connection. If a watch would have
+    /// fired in the meantime, sends the missed event instead. The request can be answered once all batches have been
+    /// handled.
     fn set_watches<C: Connection>(
         &self,
         watches: &impl WatchAccess<C>,

@@ -55,8 +55,8 @@ impl SessionHandle {
         self.is_closing.load(Ordering::Relaxed)
     }
 
-    /// Returns the time at which the session will expire if the client stays idle. The session is closed at the end of
-    /// the expiry bucket containing this time.
+    /// Returns the time at which the session will expire if the client stays idle. Expiry is checked at tick
+    /// boundaries, so the session is actually closed at the end of the tick that contains this time.
     #[must_use]
     pub fn deadline(&self) -> Millis {
         Millis(self.touched_ms.load(Ordering::Relaxed)).plus(self.timeout_ms())
@@ -226,14 +226,15 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the server has spent `ms` milliseconds serving clients, without checking for expiry, since the last
-    /// call to [`SessionTracker::next_expired`]. This time does not count as a server stall.
+    /// Records that the server kept serving clients for `ms` milliseconds since the last call to
+    /// [`SessionTracker::next_expired`]. Without this, a long gap between those calls would be mistaken for a stall of
+    /// the whole server.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }
 
-    /// Extends all sessions after a stall during which this server could not see client activity. (Java ZooKeeper
-    /// closes these sessions as soon as it resumes.)
+    /// Postpones the expiry of all sessions if this server has stalled, because it could not see client activity during
+    /// the stall. (Java ZooKeeper instead closes the overdue sessions as soon as it resumes.)
     fn forgive_own_delay(&mut self, now: Millis) {
         let before = self.looked_at.replace(now).unwrap_or(now);
         let since_ms = now.since(before);
@@ -321,7 +322,8 @@ mod tests {
         assert_eq!(expire(&mut tracker, Millis(64_000)), [A]);
     }
 
-    /// Regression test: while clients were writing to a server with a slow disk, even idle sessions never expired.
+    /// Regression test: a server with a slow disk never expired any sessions, even idle ones, as long as some clients
+    /// kept writing.
     #[test]
     fn time_in_which_only_the_check_was_held_up_counts() {
         let mut tracker = SessionTracker::new(2000);

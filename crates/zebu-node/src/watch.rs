@@ -57,8 +57,8 @@ const PERSISTENT: Modes = WatchMode::Persistent.bit();
 const RECURSIVE: Modes = WatchMode::Recursive.bit();
 const ALL: Modes = STANDARD | PERSISTENT | RECURSIVE;
 
-/// Selects one of the three watch lists that each path has. The lists are kept separate so that an event only scans the
-/// watches it can trigger.
+/// The kind of watch list: data, child or recursive. Each watched path has one list of each kind, so that an event only
+/// scans the watches that it can trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
     /// Non-recursive data watches.
@@ -113,7 +113,7 @@ struct Path {
     first: [u32; 3],
 }
 
-/// The watches that one connection has on one path, in one of the path's three lists.
+/// The watches of one kind (data, child or recursive) that one connection has on one path.
 struct Watch {
     path: u32,
     conn: u32,
@@ -221,7 +221,8 @@ pub struct Swept<C> {
     unused: (Unused<Path>, Unused<Watch>, Unused<Watching<C>>),
 }
 
-/// Records that are no longer in a table. Their memory can be freed later.
+/// Entries for paths and connections that have been removed from the watch table. They are held here so that their
+/// memory can be freed later.
 struct Removed<C> {
     paths: Vec<Path>,
     connections: Vec<Watching<C>>,
@@ -345,9 +346,9 @@ impl<C: Connection> WatchTable<C> {
             .find(hash, |known| known.hash == hash && *known.text == *path)
     }
 
-    /// Returns the hash of a watch. Watches that a connection registers consecutively get nearby hashes, which keeps
-    /// access fast even with millions of watches. Clients do not know the multiplier `spread`, so they cannot force
-    /// collisions.
+    /// Returns the hash of a watch. Watches that a connection registers one after another get nearby hashes, which
+    /// keeps access fast even with millions of watches. The connection's index is multiplied by `spread`, a value that
+    /// clients do not know, so they cannot force collisions.
     fn hash_of_watch(&self, path: u32, conn: u32, list: List) -> u32 {
         let of_path = path.wrapping_mul(3).wrapping_add(list as u32);
         conn.wrapping_mul(self.spread).wrapping_add(of_path)
@@ -425,7 +426,7 @@ impl<C: Connection> WatchTable<C> {
         self.paths.remove(watch.path)
     }
 
-    /// Updates the counters for a watch that is about to be added or has just been removed.
+    /// Updates the watch and path counts. Call this just before adding a watch (`is_new`), or just after removing one.
     fn count(&mut self, path: u32, conn: u32, list: List, is_new: bool) {
         let add = |number: &mut usize, one: usize| match is_new {
             true => *number += one,
@@ -437,7 +438,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // At this point, the watch is in none of the lists: it has not been added yet, or it has already been removed.
+        // The watch being counted is not in its path's lists at this point: either it has not been added yet, or it has
+        // already been removed.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);
@@ -497,7 +499,8 @@ impl<C: Connection> WatchTable<C> {
         has_removed
     }
 
-    /// Removes some modes from a watch. Returns whether the watch had any of them.
+    /// Removes `modes` from the watch with index `number`, and deletes the watch if it has no modes left. Returns
+    /// whether the watch had any of these modes.
     fn take(&mut self, number: u32, modes: Modes) -> bool {
         let Some(watch) = self.watches.get_mut(number) else {
             return false;
@@ -662,7 +665,8 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Sends an event to the connections whose clients may read the node. The event is encoded only once.
+    /// Sends an event to each connection in `notified` whose client has permission to read the node. The event is
+    /// encoded only once.
     ///
     /// `informed` is a sorted list of the connections that have already received the event. As in Java, their watches
     /// also count as fired. Source: `WatchManager.triggerWatch`.
@@ -749,7 +753,7 @@ impl<C: Connection> WatchTable<C> {
     }
 }
 
-/// Maximum capacity, in connections, that `WatchTable::notified` keeps between events.
+/// Maximum capacity, in connections, that the `WatchTable::notified` buffer keeps after an event has been sent.
 const NOTIFIED_KEPT_MAX: usize = 4096;
 
 /// Returns the frame that notifies a client of an event.
@@ -762,7 +766,8 @@ pub(crate) fn event_frame(kind: EventType, path: &str, zxid: Zxid) -> Vec<u8> {
     frame
 }
 
-/// For each [`List`], returns the watch modes that match the watch type in a client's request.
+/// Converts the watch type in a client's request into three masks of watch modes, one per [`List`]: data, child and
+/// recursive.
 const fn masks(kind: WatcherType) -> [Modes; 3] {
     match kind {
         WatcherType::Children => [0, STANDARD, 0],

@@ -22,12 +22,12 @@ pub fn is_valid(path: &str) -> bool {
 /// Number of bytes that [`is_plain`] examines at once.
 const WORD: usize = 16;
 
-/// Returns whether a path is plain: it has only printable ASCII characters, and no component that is empty or begins
-/// with a dot. Does not detect a trailing slash. Every write checks a path, and nearly all paths are plain, so this
-/// fast check is usually sufficient.
+/// Fast check for the common case. Returns whether a path has only printable ASCII characters, and no component that is
+/// empty or begins with a dot. Does not detect a trailing slash. Every write validates a path, and nearly all paths
+/// pass this check, so the full check is rarely needed.
 fn is_plain(path: &[u8]) -> bool {
-    // Returns whether any byte in `bytes` rules out a plain path. `before[i]` is the byte that precedes `bytes[i]` in
-    // the path.
+    // Returns whether any byte in `bytes` is not printable ASCII, or is a slash or dot that follows a slash.
+    // `before[i]` is the byte that precedes `bytes[i]` in the path.
     let are_odd = |before: &[u8], bytes: &[u8]| {
         let pairs = before.iter().zip(bytes);
         pairs.fold(false, |is_odd, (before, byte)| {

@@ -58,7 +58,7 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
             let Some((number, next)) = lines.next() else { break };
             last_line = number;
             let next = next.trim_start_matches(BLANKS);
-            // If the first line consists only of a backslash, the next line can still be a comment.
+            // If the lines joined so far held only a continuation backslash, the next line can still be a comment.
             if !(logical.is_empty() && is_comment(next)) {
                 logical.push_str(next);
             }

@@ -117,8 +117,9 @@ mod tests {
                     emulate_353,
                 };
                 for sid in 0..=1000 {
-                    // The first timestamp sets all 40 time bits in the session id. The second leaves the high bits
-                    // clear, which could make the id look like a TTL.
+                    // Try two extreme timestamps. The first sets all 40 time bits in the session id. The second leaves
+                    // the high time bits clear, which could make the id look like the `ephemeralOwner` value of a TTL
+                    // node.
                     for now in [0xff_ffff_ffff, 1] {
                         let id = first_session_id(Sid(sid), rules, WallMillis(now), 7);
                         assert_eq!(rules.owner(id.0), Owner::Session(id), "server {sid}, {rules:?}");

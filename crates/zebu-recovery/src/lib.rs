@@ -34,7 +34,7 @@ pub fn restore(
     Ok((tree, recovered, recent))
 }
 
-/// Builds the tree from the records that a store reads.
+/// Builds the tree from the snapshot records and transactions that are read from the data directory.
 pub struct TreeSink {
     settings: Settings,
     loader: Loader,
@@ -50,11 +50,12 @@ pub struct TreeSink {
 enum State {
     /// The tree reflects exactly the transactions up to its last zxid, so every digest must match.
     Exact,
-    /// The snapshot was taken during writes, so its nodes may reflect transactions later than the zxid in its name. The
-    /// tree must match this digest once the log has been replayed up to the zxid stored with the digest.
+    /// The snapshot was taken during writes, so its nodes may reflect transactions newer than the zxid in its file
+    /// name. This holds the digest stored in the snapshot, and the zxid at which that digest was computed. The tree
+    /// must match the digest once the log has been replayed up to that zxid.
     FuzzyUntil(SnapshotDigest),
-    /// The tree did not match the snapshot's digest. The next transaction's digest determines whether this is a real
-    /// fault.
+    /// The tree did not match the digest stored in the snapshot. This may be harmless: the digest of the next
+    /// transaction in the log will show whether the tree is really wrong.
     Missed(Divergence),
     /// The snapshot has no digest or an empty one, and may have been taken during writes. Mismatches are ignored until
     /// a digest in the log matches the tree. If none ever matches, the last mismatch is reported.
@@ -62,7 +63,8 @@ enum State {
 }
 
 impl TreeSink {
-    /// Creates a sink with an empty tree. The sink keeps the last `count` transactions, as encoded in the log.
+    /// Creates a `TreeSink` with an empty tree. Besides building the tree, it keeps the last `count` transactions in
+    /// their log encoding.
     #[must_use]
     pub fn new(settings: Settings, count: usize) -> Self {
         Self {
@@ -76,7 +78,8 @@ impl TreeSink {
         }
     }
 
-    /// Returns the tree and the last transactions. Call this after all records have been read.
+    /// Returns the finished tree and the most recent transactions from the log. Call this after all records have been
+    /// read.
     #[must_use]
     pub fn finish(self) -> (Tree, RecentHistory) {
         let mut tree = self.tree.unwrap_or_else(|| Tree::new(self.settings));
@@ -84,8 +87,9 @@ impl TreeSink {
         (tree, self.recent)
     }
 
-    /// Keeps the encoded transaction so that it can be sent to learners. If there is a gap in the zxids, discards all
-    /// earlier transactions. Only other implementations leave gaps.
+    /// Keeps an encoded transaction so that it can be sent to learners later. If its zxid does not directly follow the
+    /// previous one, discards the transactions kept so far instead. Zebu never leaves such gaps, but other
+    /// implementations can.
     fn keep(&mut self, zxid: Zxid, raw: &[u8]) {
         if !self.keeps_recent || !follows(self.recent.last(), zxid) {
             return self.recent.restart(zxid);
@@ -141,9 +145,10 @@ impl TreeSink {
         Ok(())
     }
 
-    /// Handles a mismatch with the snapshot's digest that no logged transaction explains. This is an error, because it
-    /// means that the snapshot contains changes missing from the log. If the tree has non-ASCII paths, the mismatch is
-    /// only recorded, because the digest may come from a server with a different character set.
+    /// Handles a tree that does not match the snapshot's digest, when no transaction in the log accounts for the
+    /// difference. This is normally an error, because it means that the snapshot contains changes that are missing from
+    /// the log. If the tree has non-ASCII paths, the mismatch is only recorded, because the digest may have been
+    /// computed by a server that uses a different character set.
     fn refuse_or_note(&mut self, missed: Divergence) -> Result<(), SinkError> {
         if !self.tree.as_ref().is_some_and(Tree::has_foreign_paths) {
             let Divergence { zxid, expected, found } = missed;
@@ -191,14 +196,15 @@ impl RecoverySink for TreeSink {
         self.tree = Some(loader.finish(zxid)?);
         self.recent.restart(zxid);
         match self.state {
-            // A learner writes an empty digest after receiving its leader's tree, which may already contain parts of
-            // transactions after `zxid`.
+            // A learner stores an empty digest (zxid 0) when it saves a tree received from its leader. Such a tree may
+            // already include some effects of transactions after `zxid`.
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
-            // No transaction was applied while this snapshot was written, so it is exact. If the digest's zxid is lower
-            // than the snapshot's, a new leader has named the snapshot after its new epoch. If both are 0, this is the
-            // first snapshot of a new database. Source: `DataTree.deserializeZxidDigest`.
+            // No transaction was applied while this snapshot was being written, so it reflects exactly the transactions
+            // up to `zxid`. A digest zxid lower than `zxid` means that a new leader named the snapshot after the start
+            // of its epoch. If both zxids are 0, this is the first snapshot of a new database. Source:
+            // `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }
@@ -218,8 +224,8 @@ impl RecoverySink for TreeSink {
     fn end(&mut self) -> Result<(), SinkError> {
         match self.state {
             State::Exact | State::Unknown(None) => {}
-            // A Java follower may apply committed transactions and then crash before they reach its own disk. The
-            // leader resends these transactions.
+            // The snapshot is ahead of the log. This happens if a Java follower applies committed transactions and
+            // crashes before writing them to its own log. The leader will resend those transactions.
             State::FuzzyUntil(_) => self.replayed.is_fuzzy = true,
             State::Missed(missed) if self.tree.as_ref().is_some_and(|tree| tree.last_zxid() == missed.zxid) => {
                 self.replayed.is_fuzzy = true;
@@ -374,8 +380,9 @@ mod tests {
             .collect()
     }
 
-    /// Replays a log onto a snapshot taken after the first transaction. Transaction `lost` is left out of the log. The
-    /// `digest` callback receives the tree's digest, and returns the zxid and digest to store in the snapshot.
+    /// Replays a log onto a snapshot taken after the first transaction, leaving transaction `lost` out of the log.
+    /// `digest` chooses what the snapshot stores: given the tree's real digest, it returns a zxid and a digest, or
+    /// `None` to store no digest.
     fn replayed_without(lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         replayed("/a", lost, digest)
     }
@@ -412,8 +419,8 @@ mod tests {
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
-    /// A snapshot without a digest may contain parts of later transactions. There is no way to know which transactions,
-    /// but they are all in the log.
+    /// A snapshot without a digest may include some effects of transactions newer than its own zxid. There is no way to
+    /// tell which ones, but they are all in the log, so the log's last digest must match.
     #[test]
     fn after_a_snapshot_without_a_digest_the_last_one_in_the_log_counts() {
         assert_eq!(replayed_without(Zxid::ZERO, |_| None), Replayed::default());

@@ -149,7 +149,7 @@ pub(crate) fn verify(expected: &Expected, token: &[u8]) -> Result<(), SaslError>
     }
 }
 
-/// The plaintext fields that both sides use to compute the response value.
+/// The unencrypted fields from which client and server each compute the hash that proves knowledge of the password.
 struct Proof<'a> {
     nonce: &'a [u8],
     cnonce: &'a [u8],
@@ -158,8 +158,8 @@ struct Proof<'a> {
 }
 
 impl Proof<'_> {
-    /// Computes the response value from `secret`, the hash of the user name and password. `method` is AUTHENTICATE for
-    /// the client's value and empty for the server's.
+    /// Computes the hash that proves knowledge of the password (`response-value` in RFC 2831). `secret` is the hash of
+    /// the user's credentials. `method` is `AUTHENTICATE` for the client's proof and empty for the server's.
     fn value(&self, secret: &[u8], method: &str) -> String {
         let mut a1 = Md5::new_with_prefix(secret);
         for part in [Some(self.nonce), Some(self.cnonce), self.authzid]

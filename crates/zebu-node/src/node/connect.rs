@@ -124,8 +124,8 @@ impl<C: Connection> Common<C> {
     /// the first would never be deleted.
     fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
         let due = match learning.filter(|learning| learning.has_left_behind(session)) {
-            // The writes may not have reached the leader yet, so send a sync. The leader answers it only after handling
-            // the writes.
+            // The session's earlier writes may not have reached the leader yet, so send the leader a sync request. The
+            // leader answers the sync only after it has handled those writes.
             Some(learning) => {
                 learning.sync(session);
                 self.clients.sync(conn.id());

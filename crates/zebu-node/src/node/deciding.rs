@@ -22,8 +22,8 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Cost of expiring a session, counted against `EXPIRY_BUDGET`. Examining a session costs 1, and each ephemeral node
-/// that an expired session owns adds another 1.
+/// How much of `EXPIRY_BUDGET` is used up by expiring one session. In addition, each session examined costs 1, and so
+/// does each ephemeral node that an expired session owns.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -47,11 +47,11 @@ pub(super) struct Leading {
     /// Recently closed global sessions. Learners may not know yet that they are closed.
     pub(super) recently_ended: RecentlyEndedSessions,
     pub(super) membership: Membership,
-    /// The configuration produced by the last reconfiguration. Cleared when the driver reads it.
+    /// The configuration produced by the last reconfiguration. Cleared by `Node::take_reconfig`.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
-    /// Why the last reconfiguration was refused. Cleared when the driver reads it.
+    /// Why the last reconfiguration was refused. Cleared once the code that drives the `Node` has fetched it.
     pub(super) refusal: Option<ReconfigRefusal>,
-    /// Number of syncs requested by this server's own clients. Reset when the driver reads it.
+    /// Number of sync requests from this server's own clients since the last call to `Node::take_new_syncs`.
     pub(super) new_syncs: usize,
 }
 
@@ -155,8 +155,8 @@ impl Deciding {
         while bytes > common.settings.txn_bytes_max {
             let Some(path) = surplus.next() else { break };
             bytes -= path.len() + 4;
-            // Do not use the request's xid here. Otherwise a learner would mistake this transaction for the result of
-            // the request.
+            // Use xid 0 for this deletion, not the xid of the closeSession request. Otherwise a learner would mistake
+            // the deletion for the result of that request.
             let context = self.context(history, session, Xid(0), &[], true, now);
             let record = self.pending.delete_ephemeral(tree, &context, path);
             self.propose(history, record, None);
@@ -253,7 +253,8 @@ impl<C: Connection> Node<C> {
         is_valid
     }
 
-    /// Returns the session's last prepared but unapplied transaction, after updating the index of such transactions.
+    /// Returns the zxid of the session's last transaction that has been prepared but not yet applied. Takes `&mut self`
+    /// because the lookup first updates an index of such transactions.
     pub fn look_up_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
         self.common.history.last_in_flight(session)
     }

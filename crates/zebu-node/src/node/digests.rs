@@ -3,17 +3,17 @@
 use zebu_proto::Zxid;
 use zebu_tree::Divergence;
 
-/// Value of `Digests::from` while the tree is fuzzy: it was copied during writes and may contain parts of later
-/// transactions, so it cannot be compared with any digest.
+/// The value of `Digests::from` while the tree is fuzzy. A fuzzy tree was copied while writes were in progress, so it
+/// may include some effects of transactions newer than its last zxid. No digest can be expected to match it.
 const FUZZY: Zxid = Zxid(i64::MAX);
 
 /// Checks the tree against transaction digests and counts mismatches.
 pub(super) struct Digests {
-    /// The first transaction whose digest is checked. Until it is applied, the tree may contain some effects of later
-    /// transactions. [`FUZZY`] if that transaction is not known yet.
+    /// The zxid at which digest checks start. Before that transaction is applied, the tree may be fuzzy, so mismatches
+    /// are expected. Set to [`FUZZY`] while the starting point is unknown.
     pub(super) from: Zxid,
-    /// Number of transactions, including those replayed from the log, after which the tree's digest differed from the
-    /// leader's.
+    /// Number of transactions that left the tree with a different digest than the leader's tree. Includes transactions
+    /// replayed from the log.
     pub(super) divergences: u64,
     pub(super) last_divergence: Option<Divergence>,
 }
@@ -23,19 +23,19 @@ pub(super) const fn digests_from(is_fuzzy: bool) -> Zxid {
 }
 
 impl Digests {
-    /// Returns whether the tree's digest after applying transaction `zxid` must match the digest carried by that
-    /// transaction.
+    /// Returns whether digest checks apply to transaction `zxid`. If so, applying the transaction must give the tree
+    /// the digest stored in that transaction.
     pub(super) fn counts(&self, zxid: Zxid) -> bool {
         zxid >= self.from
     }
 
-    /// Marks the tree as consistent, so that its digest must match after every transaction from now on. Returns whether
-    /// the tree was fuzzy before.
+    /// Marks the tree as consistent: from now on, its digest is checked after every transaction. Returns whether the
+    /// tree was still marked as fuzzy (copied during writes, and so possibly inconsistent).
     pub(super) fn trust(&mut self) -> bool {
         core::mem::replace(&mut self.from, Zxid::ZERO) == FUZZY
     }
 
-    /// If the tree is fuzzy, schedules digest checks to start with transaction `zxid`.
+    /// Starts digest checks at transaction `zxid`. Does nothing if a starting point has already been set.
     pub(super) fn trust_from(&mut self, zxid: Zxid) {
         if self.from == FUZZY {
             self.from = zxid;

@@ -29,8 +29,9 @@ pub(super) fn safe_for_any_leader<'a>(
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // Forward a multi with an empty body instead. Every leader responds to that with an error transaction, so the
-        // client gets a reply. Some leaders never answer other kinds of malformed multi.
+        // Replace a multi that cannot be decoded with one that has an empty body. Every leader implementation responds
+        // to an empty multi with an error transaction, so the client gets a reply. Other malformed multis go unanswered
+        // on some leaders.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
         // A Java leader creates no transaction for a request that it cannot decode, so the client would never get a
         // reply.
@@ -83,7 +84,8 @@ fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     match &mut op {
         MultiOp::Create(create) => {
             if create.acl == RequestedAcl::Invalid {
-                // Java ZooKeeper 3.9.5 would assign a zxid to this element and then never propose the transaction.
+                // Given a create with an invalid ACL, Java ZooKeeper 3.9.5 would assign a zxid and then never propose
+                // the transaction. Send an empty ACL instead.
                 create.acl = RequestedAcl::List(AclList::new(Vec::new()));
                 was_fatal = true;
             }
@@ -101,8 +103,8 @@ fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     (op, was_fatal)
 }
 
-/// Returns whether a Java server would fail while applying this create or a later change caused by it. The server would
-/// then fail on every restart, while replaying its log.
+/// Returns whether this create would crash a Java server, either when it is applied or through a change that it causes
+/// later. The server would then crash again on every restart, while replaying its log.
 fn is_fatal(create: &CreateRequest<'_>) -> bool {
     is_too_deep(&create.path) || !is_sequential(create) && quota::is_fatal(&create.path)
 }
@@ -111,7 +113,8 @@ fn is_sequential(create: &CreateRequest<'_>) -> bool {
     CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_sequential)
 }
 
-/// If `op` writes quota data that Java servers might fail to parse, returns that data in a format they can parse.
+/// If `op` writes data to a quota node and Java servers might fail to parse that data, returns the data rewritten in a
+/// format that they can parse.
 fn readable_data(op: &MultiOp<'_>) -> Option<String> {
     match op {
         MultiOp::Create(create) if is_sequential(create) || is_fatal(create) => None,
@@ -130,7 +133,8 @@ fn with_data<'a>(op: MultiOp<'a>, text: &'a str) -> MultiOp<'a> {
     }
 }
 
-/// Returns whether a createTTL request asks for a node without a TTL. Such a request makes a Java leader fail.
+/// Returns whether this is a createTTL request whose flags select a node type that has no TTL. A Java leader fails on
+/// such a request.
 fn is_ttl_without_ttl(create: &CreateRequest<'_>) -> bool {
     create.op == OpCode::CreateTtl && CreateMode::from_flags(create.flags).is_some_and(|mode| !mode.is_ttl())
 }

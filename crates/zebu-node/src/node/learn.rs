@@ -69,18 +69,18 @@ impl<C: Connection> Revalidations<C> {
 pub(super) struct Learning<C> {
     /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
-    /// Forwarded writes whose connections have closed, keyed by session. Their transactions arrive before those of any
-    /// later request that the session sends to this server.
+    /// Writes that were forwarded to the leader for connections that have since closed, keyed by session. The leader
+    /// sends back their transactions before those of any newer request that the session makes through this server.
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// The server to which each session's client last connected: this server or one of the observers that replicate
-    /// from it. Only includes sessions that an observer has asked to revalidate.
+    /// Where each session's client last connected: to this server, or to one of the observers that replicate from this
+    /// server. A session is only listed once an observer has asked whether it is still valid.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     heard_since: Millis,
-    /// Sessions that were active after `heard_since` but whose clients have disconnected, with their timeouts in
-    /// milliseconds.
+    /// Sessions whose clients were active after `heard_since` and then disconnected. Each session is paired with its
+    /// timeout in milliseconds.
     departed: Vec<(SessionId, u64)>,
     /// Time of the last connect request.
     pub(super) seen_at: Millis,
@@ -148,9 +148,9 @@ impl<C: Connection> Learning<C> {
         outputs: &mut impl Outputs<C>,
     ) {
         let session = request.session;
-        // Close the client's previous connection. A late request on it would reach the leader after this REVALIDATE, so
-        // its transaction would arrive after the leader's answer. This server could then mistake the transaction for
-        // the result of a request on the new connection.
+        // Close the client's previous connection. Otherwise a delayed request on that connection could reach the leader
+        // after the REVALIDATE message sent below, and its transaction would come back after the answer to REVALIDATE.
+        // This server could then mistake that transaction for the result of a request on the new connection.
         self.leave(clients, session, outputs);
         let waiting = Revalidating {
             conn: conn.clone(),
@@ -164,8 +164,8 @@ impl<C: Connection> Learning<C> {
         self.forwards.push(LearnerMessage::Revalidate { session, timeout_ms });
     }
 
-    /// Handles a client that has left this server or reconnected. Closes the session's previous connection and
-    /// remembers its in-flight writes.
+    /// Closes a session's existing connection to this server, because the client has reconnected here or to another
+    /// server. Remembers the writes that were still in flight on that connection.
     pub(super) fn leave(&mut self, clients: &mut Clients<C>, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(client) = clients.unbind(session) {
             outputs.close(&client.conn, Close::Now);
@@ -194,7 +194,8 @@ impl<C: Connection> Learning<C> {
         self.left_behind.contains_key(&session)
     }
 
-    /// Asks the leader to confirm that all of a session's earlier requests have been committed.
+    /// Sends the leader a sync request for `session`. The leader's answer confirms that all of the session's earlier
+    /// requests have been committed.
     pub(super) fn sync(&mut self, session: SessionId) {
         let mut path = Vec::new();
         path.string("/");
@@ -208,8 +209,9 @@ impl<C: Connection> Learning<C> {
         self.forward(&request, Bytes::copy_from_slice(&path));
     }
 
-    /// Remembers a disconnecting client that has been active since the last report to the leader. The leader measures
-    /// the timeout from the last reported activity, so the session would otherwise expire too early.
+    /// Records that a disconnecting client was recently active, so that the next activity report to the leader includes
+    /// its session. The leader measures the timeout from the last reported activity, so the session would otherwise
+    /// expire too early.
     pub(super) fn note_departed(&mut self, sessions: &SessionTracker, client: &Client<C>) {
         let Some(handle) = sessions.handle(client.conn.session()) else {
             return;
@@ -276,8 +278,8 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// If it is time to report client activity to the leader, returns the time of the previous report, along with the
-    /// sessions whose clients have been active since then but have disconnected.
+    /// Starts the next report of client activity to the leader, or returns `None` if no report is due yet. Returns the
+    /// time of the previous report, and the sessions whose clients were active after that time and then disconnected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -295,9 +297,10 @@ impl<C: Connection> Node<C> {
         learning.map_or_else(Vec::new, |learning| core::mem::take(&mut learning.forwards))
     }
 
-    /// Completes the oldest pending sync. On a learner, call this once the leader confirms that the learner has every
-    /// acknowledged transaction. On a leader, call it once a quorum confirms its leadership. The client gets the reply
-    /// when all transactions committed so far are applied. Returns `false` if no sync is pending.
+    /// Completes the oldest pending sync request. On a learner, call this when the leader confirms that the learner has
+    /// received every transaction acknowledged to a client. On a leader, call it when a quorum confirms that this
+    /// server is still the leader. The client gets its reply once all transactions committed so far are applied.
+    /// Returns `false` if no sync is pending.
     pub fn synced(&mut self) -> bool {
         let wanted = self.common.history.last_committed();
         self.common.clients.synced(wanted)
@@ -306,8 +309,8 @@ impl<C: Connection> Node<C> {
     /// Handles the leader's answer to REVALIDATE.
     pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
-        // The client has disconnected or reconnected since the REVALIDATE was sent. If it reconnected, the leader will
-        // also answer the REVALIDATE for the new connection.
+        // If no client is waiting for this answer, the client has disconnected or reconnected since this server sent
+        // REVALIDATE. Ignore the answer: a new connection sends its own REVALIDATE and gets its own answer.
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
@@ -315,7 +318,7 @@ impl<C: Connection> Node<C> {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);
-        // The transaction that created the session may not have arrived yet.
+        // Add the session if this server does not know it yet: the transaction that created it may still be on its way.
         let sessions = &mut self.common.clients.sessions;
         let renewed = sessions.renew(session, timeout_ms, now.mono);
         let handle = renewed.unwrap_or_else(|| sessions.add(session, timeout_ms, now.mono));
@@ -336,18 +339,18 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Forgets which server owns a session, after an observer has tried to revalidate it and the session turned out not
-    /// to exist. Applying closeSession normally removes the owner, but here that transaction was applied before the
-    /// observer's request arrived.
+    /// Forgets which server a session's client is connected to. Call this when an observer has asked about a session
+    /// that turns out not to exist. Applying closeSession normally removes this entry, but in this case the session was
+    /// closed before the observer's request arrived.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);
         }
     }
 
-    /// Returns whether a write that an observer forwards through this server may take effect. The leader sees this
-    /// server and its observers as a single learner, so it cannot detect a late request from a client that has moved
-    /// between them.
+    /// Returns whether `observer` may forward a write for `session` through this server. It may not if the client is
+    /// known to have moved to this server or to another of its observers. The leader cannot make this check, because it
+    /// sees this server and its observers as a single learner.
     pub fn may_write(&self, observer: LearnerKey, session: SessionId) -> bool {
         let Duty::Learning(learning) = &self.duty else {
             return true;
@@ -389,7 +392,7 @@ impl<C: Connection> Node<C> {
     }
 }
 
-/// Why a transaction from the leader cannot be appended to the history.
+/// Why a transaction received from the leader was rejected instead of being logged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AppendError {
     /// The transaction cannot be decoded.

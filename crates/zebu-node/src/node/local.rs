@@ -55,7 +55,8 @@ impl<C: Connection> Node<C> {
         } else if self.common.has_made(request.session) {
             refuse(conn, request.read_only, true, outputs);
         } else {
-            // Do not report the session as expired: another server may have created it while this server was cut off.
+            // Close the connection instead of reporting the session as expired. Another server may have created the
+            // session while this server was cut off from the ensemble.
             outputs.close(conn, Close::Now);
         }
     }
@@ -125,8 +126,10 @@ impl<C: Connection> Node<C> {
         if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
-        // Refuse the request without creating a transaction. Java ZooKeeper does create one for this error. If the
-        // request is a multi, Java forwards it to the leader, which refuses its elements as if the session had expired.
+        // A local session cannot own ephemeral nodes. If upgrading it to a global session is disabled, refuse the
+        // request without creating a transaction. Java ZooKeeper does create a transaction for this error. If the
+        // request is a multi, Java forwards it to the leader, which refuses its operations as if the session had
+        // expired.
         if !self.common.config.local_session_upgrading {
             return Some(PendingKind::Refused(ErrorCode::EphemeralOnLocalSession));
         }
@@ -134,7 +137,8 @@ impl<C: Connection> Node<C> {
         None
     }
 
-    /// Makes a local session global. The upgrade transaction precedes all of the session's later transactions.
+    /// Upgrades a local session to a global one. This takes a createSession transaction, which is ordered before the
+    /// transactions for the session's subsequent requests.
     fn upgrade(&mut self, session: SessionId, now: Now) {
         let clients = &mut self.common.clients;
         let Some(handle) = clients.local.release(session) else {
@@ -213,8 +217,9 @@ const fn is_create(op: OpCode) -> bool {
     )
 }
 
-/// Returns whether a write creates an ephemeral node. (Java ZooKeeper checks only two of the four create operations.
-/// The other two produce the same node if given ephemeral flags, although no client does that on purpose.)
+/// Returns whether a write creates an ephemeral node. All four create operations are checked, whereas Java ZooKeeper
+/// checks only two. The other two also create an ephemeral node if their flags ask for one, although no client sends
+/// such flags on purpose.
 pub(super) fn makes_ephemeral(request: &Request<'_>) -> bool {
     let is_ephemeral =
         |create: &CreateRequest<'_>| CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_ephemeral);

@@ -217,8 +217,9 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // The tree is still fuzzy: it contains parts of transactions that are missing from the log, and a
-            // standalone server cannot fetch them from anywhere else. Count this as a digest mismatch.
+            // If the tree is still marked as fuzzy, its snapshot includes effects of transactions that are missing from
+            // the log. A standalone server cannot fetch those transactions from anywhere else, so count this as a
+            // digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -284,9 +285,9 @@ impl<C: Connection> Node<C> {
         let common = &mut self.common;
         common.begin_role(replica, now);
         common.history.begun = Zxid::epoch_start(epoch);
-        // Transactions may have changed the tree while the leader was sending it. The leader sends and commits all of
-        // them before UPTODATE, so digest checks can start at the last committed transaction. Source:
-        // `LearnerHandler.run`, before UPTODATE.
+        // If the leader sent its whole tree, transactions may have changed the tree during the transfer. The leader
+        // sends and commits all of those transactions before it sends UPTODATE, so digest checks can start at the last
+        // committed transaction. Source: `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }
@@ -313,8 +314,8 @@ impl<C: Connection> Node<C> {
         let mut abandoned = Abandoned::default();
         for client in clients.all() {
             outputs.close(&client.conn, Close::Now);
-            // Count the requests that will go unanswered. Skip those waiting for a transaction prepared by this server:
-            // they are counted below, along with the transaction.
+            // Count the requests that will never be answered. Skip writes that this server has already turned into
+            // transactions, because those are counted separately below.
             let waiting = client.queue.iter();
             waiting
                 .filter(|queued| matches!(duty, Duty::Learning(_)) || !queued.kind.needs_transaction())
@@ -380,7 +381,7 @@ impl<C: Connection> Node<C> {
         self.common.history.applied_count
     }
 
-    /// Returns the last transaction prepared by this server or received from a leader.
+    /// Returns the zxid of the last transaction that this server prepared or received from a leader.
     #[must_use]
     pub const fn last_prepared(&self) -> Zxid {
         self.common.history.last_prepared
@@ -393,8 +394,8 @@ impl<C: Connection> Node<C> {
         (digests.divergences, digests.last_divergence)
     }
 
-    /// Takes the batch of transactions to be logged and replaces it with `empty`, whose memory is reused. See also
-    /// [`Node::write_log`].
+    /// Takes the batch of transactions that are waiting to be logged. `empty` becomes the next batch, so that its
+    /// memory is reused. See also [`Node::write_log`].
     pub fn take_log(&mut self, empty: LogBatch) -> LogBatch {
         core::mem::replace(&mut self.common.history.log, empty)
     }
@@ -405,7 +406,8 @@ impl<C: Connection> Node<C> {
         self.common.refuses_writes = refuses_writes;
     }
 
-    /// Returns the batch of transactions to be logged, so that the caller can mark them as proposed.
+    /// Returns the batch of transactions that are waiting to be logged, so that the caller can record that they have
+    /// been proposed to the followers.
     pub const fn log_mut(&mut self) -> &mut LogBatch {
         &mut self.common.history.log
     }
@@ -437,9 +439,9 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that, since the last call to [`Node::expire`], other threads kept serving clients for `ms` milliseconds
-    /// while the node's thread was blocked, for example on the disk. Without this call, the node would mistake a long
-    /// wait for a pause of the whole process, and extend all sessions.
+    /// Records that the node's thread was blocked for `ms` milliseconds (for example, on disk I/O) while other threads
+    /// kept serving clients. Only count time since the last call to [`Node::expire`]. Without this call, the node would
+    /// conclude that the whole process had been paused, and would postpone the expiry of every session.
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }

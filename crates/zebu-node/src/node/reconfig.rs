@@ -52,13 +52,13 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Takes the configuration produced by the last change; `None` if it has already been taken. The configuration's
-    /// version is the zxid of its transaction.
+    /// Takes the configuration produced by the last reconfiguration. Returns `None` if it has already been taken. The
+    /// configuration's version is the zxid of the reconfig transaction.
     pub fn take_reconfig(&mut self) -> Option<Arc<QuorumConfig>> {
         self.duty.leading()?.reconfig.take()
     }
 
-    /// Takes the reason the last change was refused; `None` if it has already been taken.
+    /// Takes the reason why the last reconfiguration was refused. Returns `None` if it has already been taken.
     pub fn take_refusal(&mut self) -> Option<ReconfigRefusal> {
         self.duty.leading()?.refusal.take()
     }
@@ -132,9 +132,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // The new configuration's version is this transaction's zxid, and members only accept a version higher than the
-    // current one. A new leader's epoch is always later than the current configuration's, so this check can only fail
-    // if the current version was not assigned by an ensemble.
+    // This transaction's zxid becomes the new configuration's version, and servers only accept a version higher than
+    // the current one. That normally holds, because the current version is the zxid of an earlier transaction or epoch.
+    // The check only fails if the version in the configuration files did not come from a running ensemble.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

@@ -28,7 +28,7 @@ pub struct ClientRequests {
     pub conn: ConnId,
     /// The connection's session.
     pub session: SessionId,
-    /// The client's identities when the requests arrived.
+    /// The identities that the client was authenticated as when the requests arrived.
     pub ids: Arc<[Id]>,
     /// Complete length-prefixed frames.
     pub frames: Vec<u8>,
@@ -52,8 +52,8 @@ impl ClientRequests {
     }
 }
 
-/// Returns whether a request must be handled by the `Node`, even if its connection has no other requests in flight.
-/// This applies to all writes and, in an ensemble, to syncs.
+/// Returns whether requests with opcode `op` must always go through the `Node`. This is true of all writes and, in an
+/// ensemble, of syncs. Other requests only need the `Node` while their connection has earlier requests in flight.
 #[inline]
 #[must_use]
 pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
@@ -109,8 +109,8 @@ pub(super) enum PendingKind {
     Write(Create2Elements),
     /// The request waits for earlier writes on its connection.
     Read { ids: Arc<[Id]>, body: Box<[u8]> },
-    /// The request waits for the leader to confirm its leadership, and then for all transactions committed by that time
-    /// to be applied.
+    /// A sync request. It first waits for confirmation that the leader is still leading. It then waits until all
+    /// transactions committed by that time have been applied.
     Sync {
         body: Box<[u8]>,
         /// The last transaction that must be applied before replying. `None` until the sync has been confirmed.
@@ -123,9 +123,9 @@ pub(super) enum PendingKind {
     /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
     /// is then dropped without a reply.
     Dropped,
-    /// A barrier rather than a request: it holds back later requests until the session's writes from earlier
-    /// connections have taken effect. `due` is the last transaction that must be applied; `None` until the leader has
-    /// answered.
+    /// Not a request, but a barrier that holds back the requests queued behind it. It is lifted once the writes that
+    /// the session sent on previous connections have taken effect. `due` is the last transaction that must be applied
+    /// first. On a learner, it is `None` until the leader has answered the sync request sent for this barrier.
     EarlierWrites { due: Option<Zxid> },
     /// The request is a handshake and waits for the transaction that creates the session.
     Connect {
@@ -250,8 +250,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Starts a sync. This server must have every acknowledged transaction before it replies. A learner confirms this
-    /// with the leader, and a leader confirms it with a quorum.
+    /// Starts handling a sync request. Before replying, this server must have every transaction that has been
+    /// acknowledged to any client. To be sure of that, a learner asks the leader, and a leader checks that a quorum
+    /// still follows it.
     fn sync(&mut self, conn: ConnId, request: &SessionRequest<'_>) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
@@ -309,8 +310,8 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // On a learner, count the write as abandoned now: once the client has disconnected, the learner can no
-            // longer match the write to its transaction.
+            // On a learner, count a pending write as abandoned (never to be answered) right away. Once the client has
+            // disconnected, the learner can no longer match the write to its transaction.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -337,8 +338,8 @@ impl Deciding {
         }
     }
 
-    /// Creates the transaction for a request. Returns any extra data needed for the reply, or the error code if no
-    /// transaction was created.
+    /// Creates the transaction for a request. Returns the positions of any create2 operations in a multi, which are
+    /// needed to build the reply. Returns an error code if no transaction was created.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -401,8 +402,9 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether `session` could be a local session that is allowed to write: either it is a live local session
-    /// on this server, or another server created it and has already checked it.
+    /// Returns whether `session` could be a local session that is allowed to write. This is the case if it is a live
+    /// local session on this server. It is also assumed if another server created the session, because that server
+    /// checks the session before forwarding its writes.
     ///
     /// A global session that has recently ended is not mistaken for a local one, although a learner may still forward
     /// its writes. (Java ZooKeeper carries out such a write.)
@@ -472,8 +474,9 @@ impl Deciding {
         self.propose(history, record, None);
     }
 
-    /// Returns the next transaction's zxid. The zxid counter never overflows: just before it would, a standalone server
-    /// moves to the next epoch without an election. A leader is asked to step down well before that point.
+    /// Returns the zxid for the next transaction. The counter in the low 32 bits never overflows. A standalone server
+    /// moves to the next epoch, without an election, just before the counter runs out. A leader is asked to step down
+    /// well before that point.
     fn next_zxid(&self, history: &History) -> Zxid {
         let last = history.last_prepared;
         if last.counter() >= u32::MAX - 1 && self.leading.is_none() {
@@ -512,8 +515,9 @@ impl Deciding {
 
 // Replies to writes.
 
-/// Indices of the create2 operations in a multi, in order. They are usually logged as plain creates (see
-/// [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)), but clients expect metadata in the reply.
+/// The positions of the create2 operations in a multi, in order. These operations are usually logged as plain creates
+/// (see [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)). Their positions are kept because
+/// clients still expect each create2 result to include the node's metadata.
 #[derive(Default)]
 pub(super) struct Create2Elements(Box<[usize]>);
 

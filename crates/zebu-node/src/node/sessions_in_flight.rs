@@ -10,13 +10,15 @@ use super::commit::InFlight;
 /// clients reconnect. Even when thousands of clients reconnect at once, each transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
-    /// Each session's last transaction up to `until`. The transaction may since have been applied.
+    /// The zxid of each session's last transaction, among those indexed so far (up to `until`). That transaction may
+    /// have been applied since it was indexed.
     last: BTreeMap<SessionId, Zxid>,
     until: Zxid,
 }
 
 impl SessionsInFlight {
-    /// Returns a session's last transaction in `in_flight`, which holds the transactions after `applied`.
+    /// Returns the zxid of the last transaction in `in_flight` that belongs to `session`. `applied` is the last applied
+    /// zxid, and `in_flight` holds all transactions after it.
     pub(super) fn last_of(
         &mut self,
         session: SessionId,

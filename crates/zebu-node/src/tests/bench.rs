@@ -170,7 +170,7 @@ pub(super) struct Bench {
 
 pub(super) const TICK_MS: u64 = 1000;
 
-/// Splits a duration into steps no longer than a tick.
+/// Splits `ms` milliseconds into steps of at most one tick each.
 pub(super) fn ticks(ms: u64) -> impl Iterator<Item = u64> {
     let whole = core::iter::repeat_n(TICK_MS, usize::try_from(ms / TICK_MS).unwrap());
     whole.chain(Some(ms % TICK_MS).filter(|rest| *rest > 0))

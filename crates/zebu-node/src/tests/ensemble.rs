@@ -160,8 +160,9 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
     }
 }
 
-/// A Java leader reports the first zxid of its epoch to clients. If the leader is replaced before the epoch has any
-/// transactions, no later leader knows this zxid.
+/// A Java leader reports the zxid that starts its epoch to clients, although no transaction has this zxid. If the
+/// leader is replaced before the epoch has any transactions, its successors never see this zxid. They must still let
+/// those clients connect.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -237,7 +238,7 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     assert_eq!(learner.node.heard_of(learner.now.mono).count(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
-    // The leader may send frequent pings. The learner must not check all its clients each time.
+    // The leader may ping frequently, so the learner must not scan all of its clients for activity on every ping.
     let now = learner.now.mono;
     assert_eq!(learner.node.heard_of(now.plus(TICK_MS / 8 - 1)).count(), 0);
     let heard: Vec<_> = learner.node.heard_of(now.plus(TICK_MS / 8)).collect();
@@ -256,7 +257,7 @@ fn a_late_write_from_the_previous_server_of_a_session_is_refused() {
     let mut members = Members::new(2, |_| {});
     let old = members.client(0);
     let session = old.session();
-    // The session moves to the other learner while a request is in flight.
+    // The client moves its session from learner 0 to learner 1 while one of its requests is in flight.
     members.learners[0].send(&old, &[create(1, "/late", CreateMode::Persistent)]);
     let new = members.conn(1);
     members.learners[1].connect(&new, &resume_request(session));
@@ -386,7 +387,8 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     let old = members.client(0);
     members.learners[0].send(&old, &[create(1, "/old", CreateMode::Persistent)]);
     members.forward(0);
-    // The transaction is proposed before the leader confirms the session, and committed afterwards.
+    // The write from the old connection is proposed before the leader confirms the session on the new connection, and
+    // is committed afterwards.
     let batch = members.leader.node.take_log(LogBatch::default());
     for learner in &mut members.learners {
         for (zxid, txn) in batch.records() {
@@ -581,9 +583,9 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
     assert!(members.leader.replica.tree().node("/late").is_none());
 }
 
-/// A tree received from a leader may already reflect parts of transactions that are yet to be applied, so digests are
-/// ignored until the leader declares the tree usable. Waiting for the first matching digest would not work: if a
-/// transaction is missing, no digest ever matches.
+/// A tree received from a leader may already include some effects of transactions that the learner has yet to apply.
+/// The learner therefore ignores digests until the leader tells it to start serving clients. It cannot simply wait for
+/// the first matching digest, because no digest ever matches if a transaction is missing.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

@@ -227,7 +227,8 @@ fn without_upgrading_a_local_session_cannot_create_ephemeral_nodes() {
     }
 }
 
-/// The learner in this test forwards requests without checking them.
+/// The leader must refuse the create itself. This test simulates a learner that forwards requests without checking
+/// them.
 #[test]
 fn a_leader_creates_no_ephemeral_node_for_an_unknown_session() {
     let mut members = members();
@@ -336,8 +337,8 @@ fn a_local_session_can_be_resumed_only_on_its_own_server() {
     }
 }
 
-/// Regression test, found by the simulator: because a local session is resumed without asking the leader, the server
-/// did not wait for the results of the requests still in flight from the old connection.
+/// Regression test for a bug found by the simulator. A server resumes a local session without asking the leader. As a
+/// result, it did not wait for the results of requests that were still in flight from the old connection.
 #[test]
 fn a_resumed_local_session_does_not_receive_replies_to_earlier_requests() {
     let node_exists = ErrorCode::NodeExists.code();

@@ -12,8 +12,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Number of records in a page.
 const PAGE: usize = 1024;
 
-/// Maximum number of hash chains merged each time a record is removed. A value above one lets the chain count shrink
-/// faster than the record count.
+/// Maximum number of hash chains that are merged into other chains each time a record is removed. With a value above
+/// one, the number of chains can shrink faster than the number of records.
 const CHAINS_PER_REMOVAL: usize = 2;
 
 /// A record whose hash never changes.
@@ -27,8 +27,8 @@ pub(super) struct Table<T> {
     roomy: u32,
     /// Head of the list of unallocated pages.
     vacant: u32,
-    /// The first record of each chain. Stored in several vectors, so that no entry has to be copied when the table
-    /// grows.
+    /// The index of the first record in each hash chain. The indices are split across several vectors, so that none has
+    /// to be copied when the table grows.
     chains: Vec<Vec<u32>>,
     chain_count: usize,
     len: usize,
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the collected memory. Then reserves enough capacity to collect the memory from another `removals` record
-    /// removals without allocating.
+    /// Frees the memory held here. Then reserves room for whatever the next `removals` record removals may release, so
+    /// that those removals need not allocate.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -66,10 +66,11 @@ impl<T> Unused<T> {
 
 struct Page<T> {
     entries: Vec<Entry<T>>,
-    /// Head of the list of free entries. Entries that have never been used are not included.
+    /// Head of this page's list of entries that were used and then freed. Entries that have never been used are not on
+    /// the list.
     free: u32,
     used: usize,
-    /// This page's neighbours in the `roomy` or `vacant` list.
+    /// The previous and next pages in whichever list this page is on: `Table::roomy` or `Table::vacant`.
     previous: u32,
     next: u32,
 }
@@ -310,8 +311,8 @@ impl<T: Hashed> Table<T> {
         &mut self.chains[place / PAGE][place % PAGE]
     }
 
-    /// Returns the chain for a hash. The low bits of the hash are the chain index. If that chain does not exist yet,
-    /// the highest of those bits is dropped.
+    /// Returns the index of the hash chain for `hash`. This is the low bits of the hash. If the table has not yet grown
+    /// to have a chain with that index, one bit fewer is used.
     const fn place(&self, hash: u32) -> usize {
         let mask = self.chain_count.next_power_of_two() - 1;
         let place = hash as usize & mask;
@@ -350,7 +351,8 @@ impl<T: Hashed> Table<T> {
         self.distribute(first);
     }
 
-    /// Distributes the records of a split or removed chain among the current chains.
+    /// Moves each record in the chain starting at `first` to the chain that its hash now selects. Used after a chain is
+    /// split or removed.
     fn distribute(&mut self, first: u32) {
         let mut at = first;
         while at != NONE {

@@ -17,7 +17,7 @@ use zebu_tree::{Settings, Tree};
 
 use super::fixture::Run;
 
-/// How the server answers a read that does not have to wait for earlier requests.
+/// Which component, the node or the replica, answers reads that do not have to wait for earlier requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
     /// Pass the read to the node, like a write.
@@ -180,7 +180,8 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Returns the time at which the recorded server proposed the next transaction.
+    /// Returns the current time for the replay. The wall clock is set to the time at which the recorded Java server
+    /// proposed the transaction that comes next.
     fn now(&self) -> Now {
         let next = self.replica.tree().last_zxid().next();
         Now {

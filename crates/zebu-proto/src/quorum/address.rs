@@ -41,8 +41,8 @@ impl HostPort {
             .is_ok_and(|address| address.is_unspecified())
     }
 
-    /// Whether the host is a loopback address or `localhost`. Both refer to the local machine, so they mean a different
-    /// machine on each server.
+    /// Whether the host is a loopback address or `localhost`. Such a host refers to whichever machine uses it, so it
+    /// means something different to each server.
     #[must_use]
     pub fn is_loopback(&self) -> bool {
         let is_name = self.host.eq_ignore_ascii_case("localhost");

@@ -36,12 +36,12 @@ pub enum LeaderMessage<B> {
         /// The snapshot contains all transactions up to this one, and possibly later ones.
         zxid: Zxid,
     },
-    /// NEWLEADER: the learner has received the new epoch's initial history.
+    /// NEWLEADER: tells the learner that it has now been sent all the history with which the new epoch starts.
     NewLeader {
         /// The epoch.
         epoch: Epoch,
-        /// The last configuration that the leader has seen, in text form. `None` for leaders older than 3.5, which send
-        /// null or a single byte.
+        /// The last configuration that the leader has seen, in text form. `None` if the leader is older than release
+        /// 3.5: such leaders send null or a single byte instead.
         config: Option<B>,
     },
     /// UPTODATE: a quorum is following the leader, and the learner may serve clients.
@@ -53,7 +53,7 @@ pub enum LeaderMessage<B> {
         /// The serialized transaction; see [`crate::txn`].
         txn: B,
     },
-    /// COMMIT: the learner applies its oldest logged proposal.
+    /// COMMIT: tells the learner to apply the oldest proposal that it has logged but not yet committed.
     Commit {
         /// The proposal's zxid.
         zxid: Zxid,
@@ -86,7 +86,7 @@ pub enum LeaderMessage<B> {
         /// The last transaction that the leader has proposed.
         zxid: Zxid,
     },
-    /// REVALIDATE: the reply to the learner's REVALIDATE.
+    /// REVALIDATE: tells the learner whether a session that it asked about is still valid.
     Revalidate {
         /// The session.
         session: SessionId,
@@ -109,7 +109,8 @@ impl<'a> LeaderMessage<&'a [u8]> {
 }
 
 impl<B> LeaderMessage<B> {
-    /// Decodes a packet into a message that owns its bytes. `own` converts borrowed bytes into owned ones.
+    /// Decodes a packet into a message that does not borrow from it. The `own` function converts each borrowed byte
+    /// slice into an owned `B`.
     ///
     /// # Errors
     /// See [`LeaderMessage::decode`].

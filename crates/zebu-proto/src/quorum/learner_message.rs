@@ -47,12 +47,13 @@ pub enum LearnerMessage<B> {
     AckEpoch {
         /// The last zxid in the learner's log.
         last_zxid: Zxid,
-        /// The epoch of the learner's history. `None` (−1) if the learner had already accepted the leader's new epoch,
-        /// in which case this reply does not count as a new acknowledgement.
+        /// The learner's current epoch. `None` (−1 on the wire) if the learner had already accepted the epoch that the
+        /// leader is proposing. In that case, this reply does not count as a new acknowledgement of the epoch.
         current_epoch: Option<Epoch>,
     },
-    /// ACK: all transactions up to `zxid` are durable on the learner. An ACK with the zxid that starts an epoch
-    /// acknowledges NEWLEADER and the whole history before it. The learner repeats that ACK after UPTODATE.
+    /// ACK: all transactions up to `zxid` are durable on the learner. If `zxid` is the zxid that starts an epoch, the
+    /// message acknowledges NEWLEADER and the whole history sent before it. The learner sends that acknowledgement
+    /// again after UPTODATE.
     Ack {
         /// The acknowledged transaction's zxid, or the zxid that starts the epoch.
         zxid: Zxid,
@@ -108,7 +109,8 @@ impl<B> LearnerMessage<B> {
         }
     }
 
-    /// Decodes a packet into a message that owns its bytes. `own` converts borrowed bytes into owned ones.
+    /// Decodes a packet into a message that does not borrow from it. The `own` function converts each borrowed byte
+    /// slice into an owned `B`.
     ///
     /// # Errors
     /// See [`LearnerMessage::decode`].
@@ -239,8 +241,8 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
     }
 }
 
-/// Returns the epoch in a packet's zxid. Refuses epochs with the top bit set, because Java ZooKeeper would order them
-/// before all other epochs and zebu would order them after.
+/// Extracts the epoch from a packet's zxid. Refuses an epoch whose top bit is set, because the implementations would
+/// disagree about its order: Java ZooKeeper would treat it as older than all other epochs, and zebu as newer.
 pub(super) fn epoch_of(packet: &QuorumPacket<'_>, field: &'static str) -> Result<Epoch, DecodeError> {
     if packet.zxid.0 < 0 {
         return Err(DecodeError {

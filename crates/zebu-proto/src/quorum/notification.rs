@@ -141,7 +141,8 @@ impl<'a> Notification<'a> {
         let leader = Sid(reader.long("leader")?);
         let zxid = Zxid(reader.long("zxid")?);
         let round = Round(reader.long("electionEpoch")?);
-        // The shift preserves the sign: non-voting servers send `i64::MIN`, and their epoch must remain negative.
+        // Use a signed shift to extract the epoch. Non-voting servers send `i64::MIN` as the zxid, and their epoch must
+        // remain negative.
         let mut peer_epoch = PeerEpoch(zxid.0 >> 32);
         let mut version = 0;
         let (mut config, mut change) = (None, None);
@@ -158,7 +159,8 @@ impl<'a> Notification<'a> {
             if config.is_none() {
                 return Err(start.error("config", DecodeErrorKind::Length(-1)));
             }
-            // Future releases may send other data here, so bytes that are not a valid buffer are ignored.
+            // Only zebu sends this field. Future Java releases may put other data here, so ignore the bytes if they are
+            // not a valid length-prefixed buffer.
             change = reader.buffer("change").ok().flatten();
         }
         let state =

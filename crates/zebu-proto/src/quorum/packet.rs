@@ -169,7 +169,7 @@ impl<'a> QuorumPacket<'a> {
         DecodeError { kind, field, offset }
     }
 
-    /// Returns a reader for data that must not be null.
+    /// Returns a reader for the packet's data. If the data is null, returns an error that names `field`.
     pub(super) fn data_reader(&self, field: &'static str) -> Result<Reader<'a>, DecodeError> {
         let data = self.data.ok_or_else(|| self.error(field, DecodeErrorKind::Null))?;
         Ok(Reader::new(data))
@@ -182,7 +182,8 @@ pub(super) fn encode_head(out: &mut impl Write, kind: i32, zxid: Zxid) {
     out.long(zxid.0);
 }
 
-/// Appends a packet without identities. Its data is the concatenation of the given slices.
+/// Appends a packet that carries no client identities (`authinfo`). The packet's data is the concatenation of the
+/// slices in `data`.
 pub(super) fn encode_packet(out: &mut impl Write, kind: PacketType, zxid: Zxid, data: Option<&[&[u8]]>) {
     encode_head(out, kind.code(), zxid);
     encode_pieces(out, data);

@@ -14,7 +14,7 @@ use zebu_proto::{Epoch, ErrorCode, Id, OpCode, SessionId, Sid, Value, Xid, Zxid}
 
 use super::fixture::{Between, Port, each_release_between, hex};
 
-/// Length limit for decoding. All data in the fixture is shorter.
+/// Maximum length of a packet's data when decoding. All recorded packets are within this limit.
 const DATA_BYTES_MAX: usize = 1000;
 
 /// A message on the quorum port. It is decoded as a leader or learner message, depending on who sent it.
@@ -47,7 +47,8 @@ impl Between {
     }
 }
 
-/// Returns the messages that two servers exchanged, in either direction, during the `name` step of the recording.
+/// Returns the messages that servers `one` and `other` exchanged, in either direction, during the recorded step called
+/// `name`.
 fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'a Between> {
     let pair = BTreeSet::from([Sid(one), Sid(other)]);
     messages
@@ -56,8 +57,8 @@ fn step<'a>(messages: &'a [Between], name: &str, one: i64, other: i64) -> Vec<&'
         .collect()
 }
 
-/// Returns the message of this kind that `sender` sent to `receiver` during the `name` step of the recording. If there
-/// are several, they must be equal.
+/// Returns the message of the given kind that `sender` sent to `receiver` during the recorded step called `name`. If
+/// there are several, they must be equal.
 fn only<'a>(messages: &'a [Between], name: &str, sender: i64, receiver: i64, kind: &str) -> &'a Between {
     let mut found = messages.iter().filter(|message| {
         (message.step, message.kind) == (name, kind)
@@ -255,8 +256,8 @@ fn the_initial_election_message_contains_the_senders_addresses() {
         let plain = initial("start/voters", 3, 1);
         assert_eq!((plain.version, plain.addresses.len()), (ConnectionVersion::V1, 1));
         assert_eq!(plain.addresses[0].host, "127.0.0.1");
-        // This server has two addresses, and `multiAddress.enabled` is set. Release 3.8.0 resolves host names before it
-        // sends them.
+        // Server 2 has two addresses, and `multiAddress.enabled` is set. Accept either form of the host, because Java
+        // ZooKeeper 3.8.0 resolves host names before it sends them.
         let several = initial("groups/start", 2, 1);
         assert_eq!(several.version, ConnectionVersion::V2);
         let hosts: Vec<_> = several
@@ -323,8 +324,8 @@ fn votes_contain_state_and_candidate() {
     });
 }
 
-/// Returns the sequence of message types in the first handshake between two servers during the `name` step of the
-/// recording, omitting pings. The handshake ends with UPTODATE.
+/// Returns the message types in the first handshake between `learner` and `leader` during the recorded step called
+/// `name`, in order and without pings. The handshake ends with UPTODATE.
 fn handshake(messages: &[Between], name: &str, learner: i64, leader: i64) -> Vec<&'static str> {
     let kinds: Vec<_> = step(messages, name, learner, leader)
         .into_iter()

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use zebu_proto::{SessionId, Sid, Stat, Zxid};
 
-/// The releases from which fixtures were recorded.
+/// The Java ZooKeeper releases from which the test data was recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
     V380,
@@ -14,7 +14,7 @@ pub(crate) enum Release {
 
 /// A frame without its length field.
 pub(crate) struct Frame {
-    /// The step of the recording program during which the frame was sent, as `group/step`.
+    /// A `group/step` label that says what the program that recorded the traffic was doing when this frame was sent.
     pub(crate) name: &'static str,
     pub(crate) direction: Direction,
     pub(crate) payload: Vec<u8>,
@@ -75,7 +75,7 @@ pub(crate) enum Port {
     Quorum,
 }
 
-/// The contents of all fixture files of one kind, one file per release.
+/// The contents of one kind of test data file, for each recorded Java ZooKeeper release.
 macro_rules! texts {
     ($kind:literal) => {
         [
@@ -121,7 +121,8 @@ pub(crate) struct Config {
     pub(crate) text: String,
     /// The configuration as the server writes it after reading `text`, or `None` if the server refuses it.
     pub(crate) written: Option<String>,
-    /// All sets of voters that form a quorum, as bit masks. Recorded only for configurations with up to six voters.
+    /// Every set of voters that forms a quorum, each as a bit mask. Only recorded for configurations with at most six
+    /// voters.
     pub(crate) quorums: Vec<u32>,
 }
 

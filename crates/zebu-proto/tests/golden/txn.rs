@@ -9,8 +9,8 @@ use super::fixture::{Run, Setup, each_release, hex};
 /// The identity of a user with the credentials `bob:pw`.
 const BOB: &str = "bob:ikIaKsbtGweaHnb/jKn7OHqbunM=";
 
-/// Decodes the first log record from the `name` step of the recording, compares it with the expected transaction, and
-/// re-encodes it. `session` is the index of the transaction's session, in creation order.
+/// Decodes the first log record labelled `name` in the recording, compares it with the expected transaction, and
+/// re-encodes it. `session` selects the transaction's session: 0 is the first session created, 1 the second, and so on.
 #[track_caller]
 fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
     let bytes = &run.log.iter().find(|record| record.name == name).unwrap().bytes;

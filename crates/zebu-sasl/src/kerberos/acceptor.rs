@@ -173,7 +173,8 @@ impl Acceptor {
     }
 }
 
-/// Truncates a number to `u32`. Some clients encode values above 2^31 as negative numbers.
+/// Returns the low 32 bits of `number`. This is needed because some clients encode unsigned values above 2^31 as
+/// negative numbers.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -221,8 +222,8 @@ struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number for the server's messages. It starts at the client's sequence number; this is mandatory without
-    /// mutual authentication and permitted with it.
+    /// Sequence number for the server's messages. It starts at the client's sequence number. The protocol requires this
+    /// if the client does not ask for mutual authentication, and allows it if the client does.
     sequence: u32,
     /// The server's proof of identity, if the client requires one.
     reply: Option<Vec<u8>>,

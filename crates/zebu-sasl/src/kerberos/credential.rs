@@ -217,7 +217,8 @@ impl Credential {
         let part: KdcRepPart =
             message::decode(kind::AS_REP_PART, part).or_else(|_| message::decode(kind::TGS_REP_PART, part))?;
         let granted = part.server.in_realm(part.server_realm);
-        // If the service belongs to another realm, the KDC may return a ticket for an intermediate realm.
+        // When asked for another realm's ticket-granting ticket, the KDC may instead return one for an intermediate
+        // realm on the way there.
         let is_fitting = granted == *server || (granted.is_ticket_granting() && server.is_ticket_granting());
         if part.nonce != i64::from(nonce) || !is_fitting || reply.client.in_realm(reply.client_realm) != *client {
             return Err(KerberosError::OtherReply);

@@ -220,7 +220,8 @@ impl Login {
         let old = self.tickets().granting.clone();
         let new = match first_ticket(&self.config, &self.source, self.keytab.as_ref()) {
             Ok(ticket) if ticket.end > old.end => Ok(ticket),
-            // The user has not rerun `kinit`, so the ticket cache has no newer ticket. Renew the old one.
+            // No newer ticket is available, typically because the user has not rerun `kinit`. Ask the KDC to renew the
+            // old ticket.
             _ if self.keytab.is_none() && old.renew_until.is_some() => old.renew(&self.config),
             other => other,
         };

@@ -108,7 +108,8 @@ pub(crate) fn encryption_name(number: i32) -> String {
     name.to_owned()
 }
 
-/// The purpose of a derived key. The value is the last byte of the derivation constant.
+/// What a derived key is used for. Each variant's value is the last byte of the five-byte label from which the key is
+/// derived.
 #[derive(Clone, Copy)]
 enum Purpose {
     Checksum = 0x99,
@@ -291,7 +292,8 @@ fn signer<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]]) -> M {
     mac
 }
 
-/// Encrypts the expanded label `blocks` times, using each result as the next input. Returns the concatenated results.
+/// Expands `label` to one AES block and encrypts it `blocks` times, using each result as the next input. Returns the
+/// concatenated results.
 fn chain<C: BlockCipherEncrypt, E: fmt::Debug>(cipher: &Result<C, E>, label: &[u8; 5], blocks: usize) -> Vec<u8> {
     let cipher = cipher.as_ref().expect("the key has the type's length");
     let mut block = Array::try_from(stretch(label).as_slice()).expect("AES has blocks of 16 bytes");

@@ -18,7 +18,7 @@ pub enum ChangeError {
     /// The request is invalid: the client receives `BadArguments`.
     #[error("{0}")]
     Wrong(String),
-    /// The request is invalid in a way that Java ZooKeeper does not handle: the client receives `MarshallingError`.
+    /// The request is invalid in a way that Java ZooKeeper does not check for. The client receives `MarshallingError`.
     #[error("{0}")]
     Unexpected(String),
 }
@@ -100,7 +100,8 @@ fn joiner(line: &str) -> Result<(Sid, Member), ChangeError> {
     Ok((Sid(sid), member))
 }
 
-/// Returns an address that both servers use. Ignores wildcard and loopback addresses, because every machine has them.
+/// Returns an address that `one` and `other` both use, if there is one. Ignores wildcard and loopback addresses,
+/// because every machine has them.
 fn shared_address(one: &Member, other: &Member) -> Option<HostPort> {
     let taken = addresses(other);
     addresses(one).into_iter().find(|address| taken.contains(address))

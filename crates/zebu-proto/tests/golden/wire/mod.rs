@@ -26,7 +26,8 @@ use self::reply::Body;
 use super::fixture::{Direction, Frame, Release, Run, Setup, each_release, hex};
 use super::request_bytes;
 
-/// The groups into which the standalone server's recorded frames are divided. Each group has one test.
+/// The first parts of the `group/step` labels on the frames recorded from the standalone server. Each group has one
+/// test.
 const GROUPS: [&str; 30] = [
     "add-watch",
     "auth",
@@ -69,7 +70,8 @@ struct Script<'a> {
     frames: VecDeque<&'a Frame>,
 }
 
-/// Checks every frame in a group, for each release.
+/// Runs `check` on one group of recorded frames, once per Java ZooKeeper release. Every frame in the group must be
+/// checked.
 fn group(name: &str, check: impl Fn(&mut Script<'_>)) {
     assert!(GROUPS.contains(&name));
     let prefix = format!("{name}/");
@@ -79,7 +81,8 @@ fn group(name: &str, check: impl Fn(&mut Script<'_>)) {
     });
 }
 
-/// Checks every frame in a recording, for each release. `check` must use full step names, which include the group.
+/// Runs `check` on a whole recording, once per Java ZooKeeper release. Every frame must be checked, and `check` must
+/// refer to frames by their full `group/step` labels.
 fn recording(setup: Setup, check: impl Fn(&mut Script<'_>)) {
     each_release(setup, |run| check_all(run, "", run.frames.iter().collect(), &check));
 }
@@ -109,7 +112,7 @@ impl<'a> Script<'a> {
         self.run.release == Release::V380
     }
 
-    /// Removes and returns the next frame of the named step that satisfies `is_wanted`.
+    /// Removes and returns the next recorded frame that is labelled `name` and satisfies `is_wanted`.
     #[track_caller]
     fn take(&mut self, name: &str, is_wanted: impl Fn(&Frame) -> bool) -> &'a [u8] {
         let name = format!("{}{name}", self.prefix);
@@ -121,7 +124,7 @@ impl<'a> Script<'a> {
         &self.frames.remove(at).unwrap().payload
     }
 
-    /// Checks that the named step's next request decodes to `expected`, and that `expected` encodes back to the same
+    /// Checks that the next request labelled `name` decodes to `expected`, and that `expected` encodes back to the same
     /// bytes.
     #[track_caller]
     fn request(&mut self, name: &str, xid: i32, expected: &Request<'_>) {
@@ -148,7 +151,7 @@ impl<'a> Script<'a> {
         assert_eq!((error.kind, error.field), (kind, field), "{name}");
     }
 
-    /// Returns the next request's body, without its header.
+    /// Checks the header of the next request labelled `name`, and returns the request's body.
     #[track_caller]
     fn request_body(&mut self, name: &str, op: i32, xid: i32) -> &'a [u8] {
         let payload = self.take(name, |frame| frame.direction == Direction::Request);
@@ -161,15 +164,15 @@ impl<'a> Script<'a> {
         reader.rest()
     }
 
-    /// Checks that the named step's next reply is successful and contains `body`.
+    /// Checks that the next reply labelled `name` reports success and contains `body`.
     #[track_caller]
     fn reply(&mut self, name: &str, xid: i32, zxid: i64, body: &Body<'_>) {
         let rest = self.reply_body(name, ReplyHeader::ok(Xid(xid), Zxid(zxid)));
         body.check(rest);
     }
 
-    /// Checks the named step's next reply, for a request whose watch type is unknown to release 3.8. Release 3.9
-    /// reports success with an empty body, and release 3.8 reports an error.
+    /// Checks the next reply labelled `name`, for a request with a watch type that was added in Java ZooKeeper 3.9.
+    /// Release 3.9 reports success with an empty body, and release 3.8 reports an error.
     #[track_caller]
     fn known_since_39(&mut self, name: &str, xid: i32, zxid: i64) {
         if self.is_380() {
@@ -179,7 +182,7 @@ impl<'a> Script<'a> {
         }
     }
 
-    /// Checks that the named step's next reply is an error.
+    /// Checks that the next reply labelled `name` is an error.
     #[track_caller]
     fn error(&mut self, name: &str, xid: i32, zxid: i64, code: ErrorCode) {
         let rest = self.reply_body(name, ReplyHeader::error(Xid(xid), Zxid(zxid), code));
@@ -187,7 +190,7 @@ impl<'a> Script<'a> {
         assert_eq!(ErrorCode::from_i32(code.code()), Some(code));
     }
 
-    /// Checks that the named step's next reply is an error that also has a body. The server sends such a reply with
+    /// Checks that the next reply labelled `name` is an error that also has a body. The server sends such a reply with
     /// zxid 0, without waiting for earlier requests.
     #[track_caller]
     fn refusal_with(&mut self, name: &str, xid: i32, code: ErrorCode, body: &Body<'_>) {
@@ -201,16 +204,16 @@ impl<'a> Script<'a> {
         header_bytes(name, payload, expected)
     }
 
-    /// Checks the type, path and zxid of the named step's next watch event. Since release 3.9, the event contains the
-    /// zxid of the transaction that caused it.
+    /// Checks the type, path and zxid of the next watch event labelled `name`. Since Java ZooKeeper 3.9, an event
+    /// contains the zxid of the transaction that caused it.
     #[track_caller]
     fn event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
         let zxid = if self.is_380() { -1 } else { zxid };
         self.missed_event(name, zxid, event, path);
     }
 
-    /// Checks the type, path and zxid of a missed watch event, delivered after the client reconnects. For such events,
-    /// the zxid is the same in all releases.
+    /// Checks the type, path and zxid of a watch event that the client missed while disconnected and received after
+    /// reconnecting. Unlike other events, these have the same zxid in every Java ZooKeeper release.
     #[track_caller]
     fn missed_event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
         let payload = self.take(name, |frame| frame.direction == Direction::Reply && is_event(frame));
@@ -224,8 +227,8 @@ impl<'a> Script<'a> {
         assert_eq!(hex(&bytes), hex(body), "{name}");
     }
 
-    /// Checks the named step's handshake request and response. The response contains the read-only byte if the request
-    /// does.
+    /// Checks the handshake request and response labelled `name`. The response contains the optional read-only flag
+    /// only if the request does.
     #[track_caller]
     fn connect(&mut self, name: &str, request: &ConnectRequest<'_>, timeout_ms: i32, session: SessionId) {
         self.connect_request(name, request);

@@ -37,7 +37,8 @@ pub(crate) enum Body<'a> {
 }
 
 impl Body<'_> {
-    /// Decodes the bytes as this kind of record, compares the result with `self`, and re-encodes it.
+    /// Checks that `bytes` decodes to the reply body described by `self`, and that `self` encodes back to the same
+    /// bytes.
     #[track_caller]
     pub(crate) fn check(&self, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);

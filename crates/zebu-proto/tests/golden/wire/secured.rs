@@ -33,8 +33,8 @@ fn frames_of_a_secured_server() {
     });
 }
 
-/// Returns the token in the named step's next frame, without consuming the frame. A SASL request or reply consists of a
-/// single buffer, the token.
+/// Returns the SASL token in the next frame labelled `name`, without consuming the frame. The token is the only field
+/// in the body of a SASL request or reply.
 fn token(s: &Script<'_>, name: &str, direction: Direction) -> String {
     let frame = s
         .frames
