@@ -73,7 +73,7 @@ impl Store {
         let current = found.unwrap_or_default().max(last.epoch());
         let accepted = match self.read_epoch(EpochFile::Accepted)? {
             Some(accepted) => accepted,
-            // Derive the missing epoch from the data: the server must have accepted at least that epoch.
+            // If `acceptedEpoch` is missing, set it to the current epoch, which the server must have accepted.
             None => {
                 self.write_epoch(EpochFile::Accepted, current)?;
                 current
@@ -136,8 +136,9 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so `currentEpoch` and `zebu.expected-log` share one directory sync. A
-        // power failure may keep either update without the other, which is safe because the history is already durable.
+        // Clients are waiting for the new leader, so save time by using one directory sync for both `currentEpoch` and
+        // `zebu.expected-log`. After a power failure, only one of the two files may be up to date. This is safe because
+        // the leader's transactions are already durable.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;
@@ -145,7 +146,7 @@ impl Shared {
     }
 
     /// Durably writes `epoch` to `currentEpoch.tmp`. Call this before installing a snapshot whose epoch is later than
-    /// `currentEpoch`. Without the temporary file, a Java server would refuse to start from that snapshot.
+    /// `currentEpoch`. Without `currentEpoch.tmp`, a Java server would refuse to start from that snapshot.
     pub(crate) fn announce_epoch(&self, epoch: Epoch) -> Result<(), StoreError> {
         self.write_whole(&self.snapshot_dir, ANNOUNCEMENT, epoch.to_string().as_bytes())
     }

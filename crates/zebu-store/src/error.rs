@@ -182,7 +182,7 @@ pub enum StoreError {
         path: PathBuf,
         /// The epoch in that file.
         found: Epoch,
-        /// Where the later epoch was found: the log or `currentEpoch`.
+        /// The source of the later epoch that contradicts the file: either the log or `currentEpoch`.
         reason: &'static str,
         /// The later epoch.
         wanted: Epoch,
@@ -291,7 +291,7 @@ pub enum LogProblem {
     /// The record's end marker is missing or wrong.
     #[error("missing end-of-record mark")]
     EndMark,
-    /// There is more data after the run of zeros that should end the log.
+    /// The log contains a run of zeros, which normally marks its end, but more data follows.
     #[error("zeros between records")]
     Hole,
     /// The body is too short to contain a zxid.
@@ -303,7 +303,7 @@ pub enum LogProblem {
     /// Transactions are missing before the transaction with this zxid.
     #[error("transactions are missing before {0}")]
     Gap(Zxid),
-    /// A transaction is repeated with different contents, or follows a later transaction.
+    /// A zxid appears twice with different contents, or appears after a higher zxid.
     #[error("transaction {0} out of order")]
     Order(Zxid),
     /// A log file between two other log files contains no records.
@@ -374,7 +374,7 @@ pub enum SnapshotProblem {
     /// The file cannot be decompressed.
     #[error("cannot be decompressed: {0}")]
     Compression(Arc<io::Error>),
-    /// The recovery sink rejected the snapshot's contents.
+    /// The `RecoverySink`, which receives the recovered state, rejected the snapshot's contents.
     #[error("invalid contents at byte {offset}: {source}")]
     Rejected {
         /// Offset of the record, in uncompressed bytes.

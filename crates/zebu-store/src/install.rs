@@ -46,8 +46,9 @@ impl Shared {
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Prepares `currentEpoch` for a snapshot from the later epoch `epoch`. The file and the history cannot be replaced
-    /// in one atomic step, so the file must be valid for both the old history and the snapshot.
+    /// Prepares the `currentEpoch` file before installing a snapshot that belongs to a later epoch, `epoch`. The file
+    /// and the data cannot be replaced in one atomic step, so the file must be valid for both the old data and the new
+    /// snapshot.
     ///
     /// If `currentEpoch` is missing, zebu and Java ZooKeeper fall back to the epoch of the last transaction, which is
     /// always correct for the snapshot. If the fallback is also correct for the old history, this method removes the

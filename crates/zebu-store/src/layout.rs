@@ -1,4 +1,4 @@
-//! File and directory names. "Format 1" below refers to the names used by early versions of zebu.
+//! File and directory names. In this module, "format 1" means the file naming scheme of early versions of zebu.
 
 use std::path::{Path, PathBuf};
 
@@ -14,8 +14,9 @@ pub(crate) const VERSION_DIR: &str = "version-2";
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 /// Suffix that Java ZooKeeper uses for incomplete files.
 const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
-/// Suffix that early versions of zebu (format 1) used for incomplete files. Java ZooKeeper ignores the suffix, so it
-/// may have loaded a complete snapshot with this name and logged further transactions.
+/// Suffix that early versions of zebu (format 1) gave to files while writing them. Java ZooKeeper ignores the suffix.
+/// If such a snapshot is complete, a Java server may therefore have loaded it and logged more transactions on top of
+/// it.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
 /// Suffix that early versions of zebu (format 1) gave to a snapshot received from a leader. The snapshot kept this
 /// suffix until the older files had been removed.
@@ -71,8 +72,7 @@ pub struct LogFile {
 /// A snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotFile {
-    /// The last transaction guaranteed to be in the snapshot, taken from the file name. The snapshot may also contain
-    /// later transactions.
+    /// Zxid in the file name. The snapshot includes every transaction up to this zxid, and may also include newer ones.
     pub zxid: Zxid,
     /// Compression method, taken from the file name.
     pub compression: Compression,
@@ -126,8 +126,8 @@ impl SnapshotFile {
         suffix.is_some_and(|suffix| [TEMPORARY_SUFFIX_JAVA, TEMPORARY_SUFFIX_1, INSTALL_SUFFIX_1].contains(&suffix))
     }
 
-    /// Returns whether an early version of zebu (format 1) received this snapshot from a leader, but was interrupted
-    /// while removing the older files.
+    /// Returns whether this snapshot is only partly installed: an early version of zebu (format 1) received it from a
+    /// leader, but was interrupted while deleting the older snapshots and logs.
     pub(crate) fn is_half_installed(&self) -> bool {
         file_name(&self.path).is_some_and(|name| name.ends_with(INSTALL_SUFFIX_1))
     }
@@ -177,8 +177,8 @@ pub(crate) fn is_leftover(name: &str) -> bool {
     is_temporary && parse_snapshot_name(name).is_none()
 }
 
-/// Returns the name of the backup file for bytes removed at `offset` from the log file that starts at zxid `first`.
-/// Servers ignore files with such names.
+/// Returns the name of the backup file that holds bytes removed from a log file. `first` is the log file's first zxid,
+/// and `offset` is the position of the removed bytes. Servers ignore files with such names.
 pub(crate) fn cut_name(first: Zxid, offset: u64) -> String {
     format!("{CUT_PREFIX}{}{CUT_INFIX}{offset}", log_name(first))
 }

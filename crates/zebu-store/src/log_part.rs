@@ -12,7 +12,7 @@ use crate::{LogIterator, LogProblem, Store, StoreError};
 /// Consecutive transactions from the log, without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPart {
-    /// The transaction in the log just before `records`.
+    /// Zxid of the transaction that immediately precedes `records` in the log.
     pub before: Zxid,
     /// Transactions that follow `before`. Each entry contains the zxid, and the transaction's header, record and digest
     /// in wire format.
@@ -139,9 +139,9 @@ impl Store {
         }))
     }
 
-    /// Like [`Store::log_part_reader`], for a learner that already has the history up to `after` and only needs the
-    /// rest. This method does not check the whole range first, so the reader may stop before `until`. The log need not
-    /// contain `after` itself: it may begin with the next transaction.
+    /// Like [`Store::log_part_reader`], but for a learner that is known to have all transactions up to `after` and
+    /// needs only the newer ones. This method does not check the whole range first, so the reader may stop before
+    /// `until`. The log need not contain `after` itself: it may begin with the next transaction.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.
@@ -244,8 +244,8 @@ mod tests {
         store
     }
 
-    /// Reads the rest of the log one transaction at a time. Returns the zxid that precedes the transactions read, along
-    /// with their zxids.
+    /// Reads the transactions that follow `after`, one at a time. Returns the zxid just before the first transaction
+    /// read, and the zxids of all transactions read.
     fn rest(store: &Store, after: i64, until: i64) -> Option<(i64, Vec<i64>)> {
         let mut reader = store.log_rest_reader(Zxid(after), Zxid(until)).unwrap()?;
         let before = reader.last().0;
@@ -278,8 +278,8 @@ mod tests {
         assert_eq!(rest(&store, 2 * EPOCH + 2, 2 * EPOCH + 2), None, "there is no rest");
     }
 
-    /// The leader started from a snapshot, and sent its tree to the learner before logging any transaction. The learner
-    /// therefore needs the whole log.
+    /// The leader started from a snapshot, and sent its tree to the learner before logging any transaction. Every
+    /// transaction in the leader's log is therefore new to the learner.
     #[test]
     fn the_rest_may_be_the_whole_log() {
         let store = store(&[(4, 5..=7)]);

@@ -22,7 +22,7 @@ pub struct StoreOptions {
     /// `txnLogSizeLimitInKb`, in bytes: a log file larger than this is closed after a flush. 0 means no limit.
     pub log_size_limit_bytes: u64,
     /// `serializeLastProcessedZxid.enabled`: whether to write the last processed zxid at the end of snapshots, as
-    /// release 3.9 does.
+    /// ZooKeeper 3.9 does.
     pub write_last_zxid_section: bool,
     /// Maximum length of a log record or znode, in bytes. Anything longer is treated as damage, which bounds memory use
     /// while reading.

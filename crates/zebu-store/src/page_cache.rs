@@ -19,7 +19,8 @@ pub(crate) struct CachedFiles {
 }
 
 impl CachedFiles {
-    /// Records a complete snapshot or log file whose last transaction is `last`.
+    /// Remembers a finished snapshot or log file, so that it can be evicted from the page cache later. `last` is the
+    /// file's last transaction.
     pub(crate) fn add(&self, last: Zxid, path: PathBuf) {
         let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
         files.push((last, path));

@@ -57,8 +57,8 @@ pub trait RecoverySink {
     /// ACL key is valid, because Java servers write the ACL table before the nodes while clients keep writing.
     fn node(&mut self, node: NodeRecord<'_>) -> Result<(), SinkError>;
 
-    /// Receives the snapshot's digest, which may correspond to a later transaction than the one in the snapshot's file
-    /// name.
+    /// Receives the tree digest stored in the snapshot. The digest may have been computed at a later zxid than the one
+    /// in the snapshot's file name.
     fn digest(&mut self, digest: SnapshotDigest);
 
     /// Called once the snapshot is fully read and its checksums are verified. Not called if there is no snapshot.
@@ -105,12 +105,13 @@ pub struct Recovered {
     /// Partial writes that were removed from between complete records. A Java server leaves them when its disk is full:
     /// it writes only part of its buffer, and later appends the whole buffer.
     pub rejoined: Vec<Cut>,
-    /// Whether the server must write a snapshot before anything else. This is the case if the directory was empty or
-    /// contained only a log.
+    /// Whether the server must write a snapshot before it does anything else. This is the case if the data directory
+    /// was empty or contained only a log.
     pub needs_snapshot: bool,
-    /// Whether the server may vote and lead. If false, it must first receive a leader's state. This happens when the
-    /// directory is empty although a database was expected ([`crate::StoreOptions::auto_create_db`]), or when a leader
-    /// has restored only part of the server's lost data ([`Store::set_refilling`]).
+    /// Whether the server may vote and lead. If false, it must first receive a leader's state. The value is false in
+    /// two cases: the directory is empty although it should contain a database
+    /// ([`crate::StoreOptions::auto_create_db`]), or the server lost its data and has received only part of it back
+    /// from a leader ([`Store::set_refilling`]).
     pub trustworthy: bool,
 }
 
@@ -194,14 +195,14 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest undamaged snapshot into `sink`, and returns the newer snapshots that could not be loaded. If
-    /// every snapshot is incomplete, the result lists them all.
+    /// Loads the newest undamaged snapshot into `sink`. Returns any newer snapshots that failed to load. If every
+    /// snapshot is incomplete, returns all of them.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
         for candidate in self.snapshots()? {
-            // Incomplete snapshots do not count towards the attempt limit, because a Java server on a full disk leaves
-            // one behind every time it starts.
+            // Incomplete snapshots do not count towards `SNAPSHOT_ATTEMPTS_MAX`, because a Java server on a full disk
+            // leaves one behind every time it starts.
             if lost.iter().filter(|lost| !lost.is_unfinished).count() == SNAPSHOT_ATTEMPTS_MAX {
                 break;
             }
@@ -268,10 +269,10 @@ impl Store {
         )
     }
 
-    /// Finishes replacing the data with `snapshot`. An early version of zebu (format 1) received this snapshot from a
-    /// leader, but was interrupted while removing the older files. Since then, a Java server may have loaded the
-    /// snapshot and logged further transactions. If so, the log is kept. Otherwise, the old log is removed, as the
-    /// interrupted server intended. Returns the log files to replay.
+    /// Finishes an interrupted installation of `snapshot`, and returns the log files to replay. An early version of
+    /// zebu (format 1) received this snapshot from a leader, but stopped while deleting the older snapshots and logs.
+    /// If a Java server has since loaded the snapshot and logged more transactions, the log is kept. Otherwise, the old
+    /// log is deleted.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -343,8 +344,8 @@ impl Store {
         Ok(tails)
     }
 
-    /// Removes the partial writes that recovery skipped. Java ZooKeeper and the normal log reader would stop reading at
-    /// such a write.
+    /// Removes from the log files the partial writes that a Java server left when its disk was full. Recovery skips
+    /// them, but Java ZooKeeper and zebu's normal log reader would stop at the first one.
     fn rejoin(&self, log: &LogIterator, rejoined: &mut Vec<Cut>) -> Result<(), StoreError> {
         let disk = &*self.shared().disk;
         for (file, parts) in log.skipped() {
@@ -402,7 +403,8 @@ impl Store {
         Ok(())
     }
 
-    /// Repairs the end of the last log file that zebu wrote, if a Java server has since continued in a later file.
+    /// Repairs the end of the last log file that zebu wrote, in the case where a Java server has since written a newer
+    /// log file.
     ///
     /// A power failure may have left a gap in the file's last batch, which Java ZooKeeper takes for the end of the file.
     /// Zebu tolerates such a gap only while `zebu.newest-log` names the file, so the gap must be removed before the next
@@ -415,8 +417,8 @@ impl Store {
         };
         match find_end() {
             Ok(Some(end)) => self.repair_end(file, end),
-            // Replay has succeeded, so if this file is damaged, it must predate the snapshot. Such damage must not
-            // prevent startup.
+            // The log was replayed successfully, so any damage in this file must be in records older than the snapshot.
+            // Such damage must not prevent startup.
             Ok(None) | Err(StoreError::Log(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -461,7 +463,7 @@ impl Store {
             // Skip the copy if the disk is full: the server must still be able to start, so that it can purge old
             // files.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => match shared.disk.remove(&path) {
-                // If the disk is out of inodes, the file was never created.
+                // Remove the incomplete copy. It may not exist: if the disk is out of inodes, it was never created.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("remove", &path, error)),
                 _ => Ok(None),
             },
@@ -537,8 +539,8 @@ fn copy(disk: &dyn Disk, reader: &LogFileReader, range: Range<u64>, path: &Path)
     target.sync_all().map_err(write)
 }
 
-/// A snapshot that could not be loaded and is newer than the one that was. Recovery must find its transactions in the
-/// log instead.
+/// A snapshot that failed to load and is newer than the snapshot that recovery used. Recovery must find its
+/// transactions in the log instead.
 struct Lost {
     zxid: Zxid,
     error: StoreError,
@@ -546,7 +548,8 @@ struct Lost {
     is_unfinished: bool,
 }
 
-/// Returns an error if `lost` contains any snapshots. `lost` must be sorted newest first.
+/// Returns a `NoUsableSnapshot` error unless `lost` is empty. `lost` lists the snapshots that failed to load, newest
+/// first.
 fn no_usable<'a>(mut lost: impl Iterator<Item = &'a Lost>) -> Result<(), StoreError> {
     match lost.next() {
         None => Ok(()),
@@ -569,8 +572,8 @@ impl Lost {
         }
     }
 
-    /// Returns whether any of this snapshot's transactions are lost, given that the log lacks the snapshot's zxid.
-    /// `last` is the last transaction in the log.
+    /// Returns whether transactions were lost along with this unloadable snapshot. Call this only if the snapshot's
+    /// zxid is not in the log. `last` is the last transaction in the log.
     ///
     /// An incomplete snapshot alone does not prove data loss, because its last transactions may never have reached the
     /// disk. But if the log continues past the snapshot's zxid, the snapshot was once complete and was later
@@ -586,8 +589,9 @@ impl Lost {
     }
 }
 
-/// Replays the log and returns its last transaction. Fails unless the log covers the transactions of the unloadable
-/// snapshots in `lost`. It may not cover them if a snapshot was ahead of the log or came from a leader.
+/// Replays the log and returns its last transaction. `lost` lists the snapshots that failed to load, and this function
+/// fails if their transactions are missing from the log. That can happen if a snapshot was written before its
+/// transactions were logged, or was received from a leader.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,
@@ -611,8 +615,8 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // A snapshot in `lost` is not needed if the log contains the transaction with the snapshot's zxid, or proves
-        // that no such transaction ever existed.
+        // A snapshot that failed to load is not needed if its zxid appears in the log, or if the log proves that no
+        // transaction ever had that zxid.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

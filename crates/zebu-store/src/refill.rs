@@ -28,9 +28,9 @@ impl Store {
         }
     }
 
-    /// Checks for a `zebu.refilling` marker, which shows that the server was interrupted while receiving its lost data
-    /// from a leader. Removes the marker if it is out of date, or if the operator has declared the data trustworthy
-    /// (`is_vouched_for`). Returns whether a marker remains.
+    /// Returns whether the `zebu.refilling` marker file is still in effect. The marker shows that the server was
+    /// interrupted while receiving its lost data from a leader. Deletes the marker and returns `false` if it is out of
+    /// date, or if the operator has declared the data trustworthy (`is_vouched_for`).
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

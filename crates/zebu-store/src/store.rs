@@ -41,7 +41,8 @@ pub(crate) struct Shared {
     locks: Vec<Box<dyn DiskLock>>,
 }
 
-/// Store directories whose entries in their parent directories may not be durable yet: see [`Store::open_unsynced`].
+/// Directories that a power failure could still lose, because their parent directories have not been synced yet.
+/// Returned by [`Store::open_unsynced`].
 #[derive(Debug)]
 #[must_use = "a power failure can lose the directories until they are synced"]
 pub struct UnsyncedDirs {
@@ -236,7 +237,7 @@ impl Store {
 }
 
 impl Shared {
-    /// Marks the snapshot at `path` as complete and durable.
+    /// Records that the snapshot at `path` is complete and durable, so that a purge need not verify it again.
     pub(crate) fn trust(&self, path: &Path) {
         let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
         trusted.insert(path.into());

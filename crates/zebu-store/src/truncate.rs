@@ -27,9 +27,10 @@ impl Store {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
         let (last, next) = self.around(to, base)?;
-        // If installing a leader's tree was interrupted, the log may end before the snapshot. The transactions after
-        // the end of the log then exist only in the snapshot, and this server may have acknowledged them. Keep
-        // everything until the leader has sent its tree.
+        // If the server was interrupted while installing a snapshot from a leader, the log may end before that
+        // snapshot's zxid. The transactions in between then exist only in the snapshot, and this server may have
+        // acknowledged them. In that case, refuse to truncate, and keep all data until the leader has sent a full
+        // snapshot.
         let is_only_source =
             |snapshot: &SnapshotFile| snapshot.zxid > to && next.is_none_or(|next| next > snapshot.zxid);
         if last < to && snapshots.iter().any(is_only_source) {
@@ -70,13 +71,14 @@ impl Store {
             }
             match snapshot::verify(&*self.shared().disk, candidate, limit) {
                 Ok(loaded) if loaded.sections.last_zxid.is_none_or(|last| last <= to) => {
-                    // Sync this snapshot before the later ones are removed, because Java ZooKeeper does not sync its
-                    // snapshots.
+                    // Sync this snapshot before the newer snapshots are removed. It may have been written by Java
+                    // ZooKeeper, which does not sync its snapshots.
                     self.shared().sync_file(&candidate.path)?;
                     return Ok((candidate.zxid, tainted));
                 }
                 Ok(_) => tainted.push(candidate.path.clone()),
-                // Leave a damaged snapshot in place, because it cannot restore any transaction.
+                // A damaged snapshot need not be deleted: it cannot be loaded, so it cannot bring back truncated
+                // transactions.
                 Err(_) => {}
             }
         }
@@ -96,7 +98,8 @@ impl Store {
                 Ok(Some(record)) => record.zxid,
                 Ok(None) => return Ok((last, None)),
                 Err(StoreError::Log(damage)) => match damage.problem {
-                    // A snapshot from a leader contains transactions that the older log files lack.
+                    // A gap that ends after `to` is not an error. A snapshot received from a leader contains
+                    // transactions that the older log files lack.
                     LogProblem::Gap(next) if next > to => next,
                     _ => return Err(StoreError::Log(damage)),
                 },

@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 pub use request::{Acl, Answer, Event, Mode, Op, Stat};
 use wire::{Reader, Writer};
 
-/// How long to wait for a reply. Even on a loaded machine a reply costs only a few fsyncs, so a server that takes
-/// longer is assumed to be hung.
+/// How long to wait for a reply. Even on a busy machine, a reply takes no longer than a few fsyncs, so a server that
+/// exceeds this limit is assumed to be hung.
 const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a received frame in bytes.
 const FRAME_BYTES_MAX: usize = 16 << 20;
@@ -36,7 +36,7 @@ pub mod code {
     pub const NO_NODE: i32 = -101;
     /// The node's version does not match the expected version.
     pub const BAD_VERSION: i32 = -103;
-    /// The new configuration does not have a quorum of synchronized servers.
+    /// A reconfiguration was refused because too few servers in the new configuration are in sync to form a quorum.
     pub const NEW_CONFIG_NO_QUORUM: i32 = -13;
     /// Another reconfiguration is in progress.
     pub const RECONFIG_IN_PROGRESS: i32 = -14;

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{self, Acl, Event, Mode, Op, Reply, Stat, code};
 
-/// Represents null data in a history. Null data is different from empty data.
+/// The placeholder that stands for null node data in a recorded request or reply. Null data is different from empty
+/// data.
 pub const NULL: &str = "null";
 
 /// Name of the history file in a test run's folder. The file holds all clients' records.
@@ -24,8 +25,8 @@ pub struct Record {
     pub connection: u32,
     /// Id of the session that the request was sent on.
     pub session: i64,
-    /// How long the server must keep the session alive, in milliseconds, measured from when the last answered request
-    /// was sent. 0 if unknown.
+    /// Minimum time for which the server must keep the session alive, in milliseconds. It starts when the client sends
+    /// a request that gets a reply, and restarts with each such request. 0 if unknown.
     #[serde(default)]
     pub lives_ms: u64,
     /// Id of the server that the request was sent to.
@@ -39,7 +40,7 @@ pub struct Record {
     /// Whether the read also set a watch on the data or child list that it returned.
     #[serde(default)]
     pub watch: bool,
-    /// Events that arrived on the connection between the previous reply and this one.
+    /// Watch events that arrived on the connection between the previous reply and this one.
     #[serde(default)]
     pub events: Vec<Event>,
     /// The outcome.
@@ -172,8 +173,8 @@ impl Request {
     }
 }
 
-/// Expands a value from the history into node data. A suffix such as `+12` stands for 12 trailing dots, which keeps
-/// large payloads out of histories.
+/// Converts a recorded value to the node data that it stands for. If the value ends in a suffix such as `+12`, 12 dots
+/// are appended as padding. This keeps large payloads out of the recorded history.
 fn data_of(value: &str) -> Option<Vec<u8>> {
     if value == NULL {
         return None;
@@ -184,8 +185,8 @@ fn data_of(value: &str) -> Option<Vec<u8>> {
     Some(data)
 }
 
-/// Abbreviates a node's data for the history by removing its padding of trailing dots. Data that is not in the expected
-/// form becomes a string that matches no request's value.
+/// Converts node data to the short form that is recorded in the history, by removing the trailing dots used as padding.
+/// Data in an unexpected format becomes a string that differs from every value that requests write.
 fn value_of(data: Option<Vec<u8>>) -> String {
     let Some(data) = data else { return NULL.to_owned() };
     let text = String::from_utf8_lossy(&data).into_owned();
@@ -203,8 +204,8 @@ fn acl_of(user: &str) -> Vec<Acl> {
     acl
 }
 
-/// Returns the user in an ACL, or an empty string for the default ACL, which contains no user. For any other ACL,
-/// returns a string that no request uses as a user name.
+/// Returns the user named in an ACL that a test client set, or an empty string for the default ACL. For an unexpected
+/// ACL, returns a string that differs from every user name that requests use.
 fn user_of(acl: &[Acl]) -> String {
     match acl {
         [user, _] if acl_of(&user.id) == acl => user.id.clone(),
@@ -245,7 +246,8 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Returns the zxid in the reply header, if the reply reflects the state of the tree.
+    /// Returns the zxid in the reply header. Returns `None` if the outcome is unknown, or if the request was rejected
+    /// for a reason unrelated to the state of the tree.
     pub fn zxid(&self) -> Option<i64> {
         match self {
             Self::Done { zxid, .. } | Self::Refused { zxid, .. } => Some(*zxid),
@@ -312,7 +314,7 @@ fn failed_part(results: &[Result<client::Answer, i32>]) -> io::Result<Option<usi
     Err(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
-/// A reply body, in the form that the checks use.
+/// The body of a reply, reduced to the fields that the history checker needs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The reply has no body.

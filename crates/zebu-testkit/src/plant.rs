@@ -13,7 +13,7 @@ use crate::load::worker::{EPHEMERALS, LOCK, number};
 /// A kind of violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Plant {
-    /// The last acknowledged write to a node is missing from all reads.
+    /// A write is lost: no read returns the last acknowledged write to a node.
     LostWrite,
     /// A read after a `sync` returns an outdated state.
     StaleSync,
@@ -27,13 +27,13 @@ pub enum Plant {
     SessionBack,
     /// Two writes have the same zxid.
     SameZxid,
-    /// An ephemeral node is missing although its session exists.
+    /// An ephemeral node is missing although its session is still alive.
     LostEphemeral,
     /// An ephemeral node outlives its session.
     LeftEphemeral,
     /// Two clients hold the lock at the same time.
     TwoHolders,
-    /// A sequential node is missing from all child lists, although its creation was acknowledged.
+    /// A sequential node never appears in its parent's child list, although its creation was acknowledged.
     LostNode,
     /// An acknowledged ACL change is lost.
     LostAcl,
@@ -94,7 +94,8 @@ impl Plant {
     }
 }
 
-/// Returns the zxid, the record index and the path of each successful set outside a multi, sorted by zxid.
+/// Finds each successful `setData` that is not part of a multi. Returns their zxids, history indexes and paths, sorted
+/// by zxid.
 fn sets(records: &[Record]) -> Vec<(i64, usize, String)> {
     let mut sets = Vec::new();
     for (index, record) in records.iter().enumerate() {
@@ -420,8 +421,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // Nodes known to have held the lock. Each maps to the zxid of the first child list that showed the node's session
-    // that it held the lock.
+    // Nodes known to have held the lock. Each maps to the zxid at which the node's session first read the lock queue
+    // and saw that it held the lock.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

@@ -20,8 +20,8 @@ const END: u16 = 32_000;
 /// Number of free-port searches so far. Each search starts at a different port.
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
-/// Ports already handed out. They are not reused, because a suite may not have started its server yet, or may be
-/// restarting it.
+/// Ports that this module has already returned to callers. They are not reused even if they look free, because a test
+/// suite may not have started its server yet, or may be restarting it.
 static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 /// Returns a port that is not in use.
@@ -50,7 +50,8 @@ pub fn free_ports(count: u16) -> Result<u16> {
         if returned.is_empty() {
             break;
         }
-        // Every free port has already been handed out. Most are no longer needed, so allow them to be reused.
+        // Every free port has already been returned to a caller once. Most of those ports are no longer needed, so
+        // allow them to be reused.
         returned.clear();
     }
     bail!("no {count} consecutive free ports between {FIRST} and {END}")
@@ -61,8 +62,8 @@ pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
-/// Returns the first port of the next block of candidates. The starting block depends on the process id, so concurrent
-/// processes search different blocks.
+/// Returns the first port of the next block of `count` consecutive ports to try. The search starts at a block derived
+/// from the process id, so concurrent processes try different blocks.
 fn candidate(count: u16, places: u16) -> u16 {
     let turn = u32::from(NEXT.fetch_add(1, Ordering::Relaxed));
     let place = (process::id().wrapping_mul(97) + turn) % u32::from(places);

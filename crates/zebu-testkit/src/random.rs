@@ -10,7 +10,8 @@ impl Random {
         Self(seed)
     }
 
-    /// Creates an independent generator for one part of a test.
+    /// Derives a separate generator from this one, for use by one component of a test. `part` is mixed into the new
+    /// seed.
     pub fn fork(&mut self, part: u64) -> Self {
         Self(self.next_u64() ^ part.wrapping_mul(0xd6e8_feb8_6659_fd93))
     }

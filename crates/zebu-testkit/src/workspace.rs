@@ -38,12 +38,14 @@ impl Workspace {
         self.target.join("release/zebu")
     }
 
-    /// Returns the folder for an interop suite's installed programs and results, for example `target/interop/venv`.
+    /// Returns the folder for the installed programs and results of an interoperability test suite, for example
+    /// `target/interop/venv`.
     pub fn interop_target(&self, name: &str) -> PathBuf {
         self.target.join("interop").join(name)
     }
 
-    /// Returns the folder containing an interop suite's checked-in files, for example `interop/kazoo`.
+    /// Returns the folder containing the checked-in files of an interoperability test suite, for example
+    /// `interop/kazoo`.
     pub fn interop_source(&self, name: &str) -> PathBuf {
         self.root.join("interop").join(name)
     }

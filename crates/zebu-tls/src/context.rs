@@ -1,4 +1,5 @@
-//! The TLS configuration shared by all connections to one kind of port: key, trusted certificates and rules.
+//! The TLS configuration shared by all connections to one kind of port, such as the client port. It holds the private
+//! key, the trusted certificates and the TLS settings.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -27,14 +28,15 @@ use crate::{
     Validity,
 };
 
-/// Maximum number of servers for which a certificate name mismatch is logged.
+/// Maximum number of servers for which a warning is logged when their certificate does not match their host name.
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
 /// Interval between certificate expiry warnings.
 const REPORT: Duration = Duration::from_secs(24 * 3600);
 
-/// What a context is used for, which determines the files it requires.
+/// Whether a TLS context accepts connections, makes them, or both. This determines which key and certificate files it
+/// requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
     /// Accepts connections.
@@ -58,8 +60,8 @@ pub struct TlsContext {
     configs: RwLock<Arc<Configs>>,
     /// Servers for which a certificate name mismatch has already been logged.
     misnamed: Mutex<BTreeSet<Vec<String>>>,
-    /// Sizes, timestamps and inodes of the key and certificate files as of the last read, even if the files were
-    /// invalid.
+    /// Sizes, timestamps and inodes that the key and certificate files had when they were last read. Recorded even if
+    /// the files were invalid.
     files: Mutex<Vec<Option<FileState>>>,
 }
 
@@ -68,8 +70,8 @@ struct Configs {
     trust: Option<Arc<Trust>>,
     accept: Option<Arc<ServerConfig>>,
     connect: Option<(ClientConfig, Arc<Trust>)>,
-    /// The period during which all of this side's own certificates are valid, and the path of their file. `None` if
-    /// this side has no certificate.
+    /// The period during which all local certificates are valid, and the path of the file that contains them. `None` if
+    /// there is no local certificate.
     validity: Option<(Validity, PathBuf)>,
 }
 
@@ -252,8 +254,9 @@ impl TlsContext {
         })
     }
 
-    /// Runs the tasks that cannot wait for the next handshake: reloading changed files, downloading revocation lists,
-    /// and warning daily if a local certificate expires within 30 days. Runs until the future is dropped.
+    /// Runs periodic maintenance, which must happen even if there are no handshakes. Reloads changed key and
+    /// certificate files, downloads revocation lists, and warns daily if a local certificate expires within 30 days.
+    /// Runs until the future is dropped.
     pub async fn maintain(&self) {
         let mut minutes = interval(MAINTENANCE);
         let mut reported = Instant::now();
@@ -412,7 +415,8 @@ fn accepting(
 }
 
 fn connecting(offer: &Offer, key: Option<Arc<CertifiedKey>>, trust: &Arc<Trust>) -> Result<ClientConfig, TlsError> {
-    // A placeholder verifier. Each connection replaces it with one that knows the server's names.
+    // A placeholder certificate verifier. Each outgoing connection replaces it with one that knows the host names of
+    // the server being contacted.
     let verifier = Verifier {
         trust: trust.clone(),
         is_required: true,

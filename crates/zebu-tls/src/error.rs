@@ -66,8 +66,8 @@ fn describe(error: &io::Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the other side requires a certificate, and none was sent".to_owned()
         }
-        // Java sends this alert if it required a certificate and received none. Go sends it if it does not trust the
-        // certificate.
+        // A Java peer sends this alert if it required a certificate and received none. A Go peer sends it if it does
+        // not trust the certificate that it received.
         Error::AlertReceived(AlertDescription::BadCertificate) => {
             "the other side received no certificate from this side, or one that it does not accept".to_owned()
         }

@@ -11,8 +11,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_EXT_NAME_CONSTRAINTS};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-/// The names that a CA may and may not certify. If `permitted` has no entry for a name type, it does not restrict names
-/// of that type.
+/// The names for which a CA may or may not issue certificates. If `permitted` has no entry for a type of name, it does
+/// not restrict names of that type.
 struct Constraints<'a> {
     permitted: Vec<GeneralName<'a>>,
     excluded: Vec<GeneralName<'a>>,
@@ -175,8 +175,8 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
         None => false,
     };
-    // A wildcard name can be partly inside a constraint: `*.example.com` matches `a.example.com`, but also other hosts.
-    // The result is then `None` (undecidable).
+    // A wildcard name may satisfy a constraint only in part. For example, `*.example.com` covers `a.example.com`, but
+    // also hosts outside that domain. Return `None` (undecidable) in this case.
     let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }

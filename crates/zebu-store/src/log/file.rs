@@ -38,8 +38,8 @@ pub(crate) enum FileEnd {
 }
 
 impl FileEnd {
-    /// Returns this end position, adjusted for the removal of `bytes` bytes earlier in the file. The result no longer
-    /// records where the last batch starts.
+    /// Returns where the log file ends after `bytes` bytes have been removed from the middle of it. The result does not
+    /// include the start offset of the last batch.
     pub(crate) const fn after_removing(self, bytes: u64) -> Self {
         match self {
             Self::NoHeader => self,
@@ -60,11 +60,12 @@ impl FileEnd {
 pub(crate) struct ReadRules {
     /// Maximum record body length, in bytes. Longer records are treated as damage.
     pub(crate) record_bytes_max: usize,
-    /// First transaction of the log file named in `zebu.newest-log`. That file is known to have flush marks.
+    /// First zxid of the log file named in `zebu.newest-log`. That log file is known to have flush marks, the trailers
+    /// that zebu writes after each batch of records.
     pub(crate) marked: Option<Zxid>,
-    /// Whether to skip a partial write left by a Java server, provided the next transaction in sequence follows it.
-    /// When the disk is full, Java ZooKeeper writes as much of its buffer as fits, and later appends the whole buffer
-    /// again. Java ZooKeeper itself cannot read the resulting file ("Unreasonable length").
+    /// Whether to skip a partial write left by a Java server. It is skipped only if the record after it has the next
+    /// expected zxid. When the disk is full, Java ZooKeeper writes as much of its buffer as fits, and later appends the
+    /// whole buffer again. Java ZooKeeper itself cannot read the resulting file ("Unreasonable length").
     pub(crate) rejoins: bool,
 }
 
@@ -74,8 +75,8 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // If `zebu.newest-log` is missing, no log file is known to have flush marks. Unwritten sectors between the
-        // records of a file with no flush mark are then treated as damage.
+        // If `zebu.newest-log` is missing, we cannot tell which log file should end with a flush mark (zebu's batch
+        // trailer). In a file without that trailer, unwritten sectors between records are then treated as damage.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -99,7 +100,8 @@ pub(crate) struct LogFileReader {
     /// The last transaction before this file, according to the file header.
     previous: Option<Zxid>,
     end: Option<FileEnd>,
-    /// Partial writes that were skipped: see [`ReadRules::rejoins`].
+    /// Byte ranges that the reader skipped because they hold a Java server's partial writes. See
+    /// [`ReadRules::rejoins`].
     skipped: Vec<Range<u64>>,
 }
 
@@ -111,7 +113,7 @@ enum Found {
     },
     /// End of file, or zeros where a record should start.
     Nothing,
-    /// The record is invalid. An intact record would occupy `whole` bytes.
+    /// The record is invalid. `whole` is the size in bytes that it would have if it were intact.
     Broken {
         problem: LogProblem,
         whole: usize,
@@ -166,8 +168,8 @@ impl LogFileReader {
         self.end
     }
 
-    /// The partial writes skipped so far, in order. No transaction is lost, because a complete copy follows each
-    /// partial write.
+    /// Returns the byte ranges skipped so far, in order. Each holds a partial write that a Java server later repeated
+    /// in full, so no transaction is lost.
     pub(crate) fn skipped(&self) -> &[Range<u64>] {
         &self.skipped
     }
@@ -280,7 +282,8 @@ impl LogFileReader {
         }
     }
 
-    /// Returns `FileEnd::Clean` if `offset` is followed only by zeros and an optional flush mark.
+    /// Returns `FileEnd::Clean` if nothing follows `offset` except zeros and, optionally, zebu's batch trailer (the
+    /// flush mark).
     fn clean_end(&self, offset: u64) -> Result<Option<FileEnd>, StoreError> {
         let data_end = self.end_of_data(offset)?;
         let mark = self.mark_before(data_end)?;
@@ -291,8 +294,9 @@ impl LogFileReader {
         }))
     }
 
-    /// Skips a Java server's partial write at `offset` if `ReadRules::rejoins` is set and the next complete record has
-    /// the next expected zxid. Zxids within an epoch are consecutive, so no transaction can be lost this way.
+    /// Skips the partial write that a Java server left at `offset`. Does so only if `ReadRules::rejoins` is set and the
+    /// next complete record has the expected zxid. Zxids within an epoch are consecutive, so no transaction can be lost
+    /// this way.
     fn rejoin(&mut self, offset: u64) -> Result<bool, StoreError> {
         let is_java =
             self.rules.marked != Some(self.log.first) && self.mark_before(self.end_of_data(offset)?)?.is_none();
@@ -321,9 +325,9 @@ impl LogFileReader {
     /// If the record was damaged after it was synced.
     fn judge(&mut self, offset: u64, whole: usize, problem: LogProblem) -> Result<FileEnd, StoreError> {
         let after = self.next_whole_record(offset)?.map(|(_, zxid)| zxid);
-        // An interrupted write cannot explain an impossible length: unwritten sectors contain zeros, which can make a
-        // length smaller, but never negative or too large. Nor can it explain a record without a transaction: a correct
-        // checksum means that the record was fully written.
+        // Two problems cannot result from an interrupted write. One is a negative or oversized length: unwritten
+        // sectors contain zeros, which can only make a length smaller. The other is a record that has a correct
+        // checksum but holds no transaction: the checksum proves that the record was fully written.
         let impossible = matches!(problem, LogProblem::Length(_) | LogProblem::NoTransaction);
         if impossible || !self.never_flushed(offset, whole, after.is_some())? {
             return Err(self.damage(offset, problem, after));
@@ -348,7 +352,7 @@ impl LogFileReader {
         Ok(mark::sector_missing(&self.read_range(offset, len)?, offset))
     }
 
-    /// Returns the flush mark that ends at `data_end`, if any.
+    /// Returns the flush mark (the trailer that zebu writes after each batch) that ends at `data_end`, if there is one.
     fn mark_before(&self, data_end: u64) -> Result<Option<Mark>, StoreError> {
         let Some(start) = data_end.checked_sub(MARK_BYTES as u64) else {
             return Ok(None);
@@ -362,8 +366,8 @@ impl LogFileReader {
         let mut window = Vec::new();
         let mut start = offset + 1;
         while start < self.len {
-            // The window is twice the step size, so a candidate record's checksum, length and zxid always fit within a
-            // single window.
+            // Read twice as many bytes as the scan advances on each iteration. The checksum, length and zxid of any
+            // record being examined then always fit in the buffer.
             window.resize(2 * READ_BYTES, 0);
             let mut count = 0;
             while count < window.len() {

@@ -25,7 +25,7 @@ pub(super) const MAGIC: [u8; 4] = *b"ZKLG";
 pub(super) const HEADER_LEN: usize = 16;
 const VERSION: [u8; 4] = [0, 0, 0, 2];
 
-/// Returns the header of a log file that continues the history after `previous`.
+/// Returns the header for a new log file. `previous` is the last transaction before that file.
 pub(super) fn encode(previous: Zxid) -> [u8; HEADER_LEN] {
     let mut header = [0; HEADER_LEN];
     header[..4].copy_from_slice(&MAGIC);
@@ -34,8 +34,8 @@ pub(super) fn encode(previous: Zxid) -> [u8; HEADER_LEN] {
     header
 }
 
-/// Returns the transaction that precedes the log file starting at `first`. Returns `None` if the header does not name a
-/// valid predecessor, as in files written by Java servers.
+/// Returns the zxid that the header records as the last one before this log file. `first` is the file's first zxid.
+/// Returns `None` if the header has no valid value, as in files written by Java servers.
 pub(super) fn previous(header: &[u8], first: Zxid) -> Option<Zxid> {
     let id = header.get(8..HEADER_LEN)?.try_into().ok()?;
     let previous = Zxid(!i64::from_be_bytes(id));

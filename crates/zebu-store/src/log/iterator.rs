@@ -11,8 +11,8 @@ use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
 
-/// How many recent record positions are kept for detecting duplicates. Java ZooKeeper never repeats more records than
-/// it receives in one synchronization with a leader.
+/// Maximum number of recent record positions to remember for detecting duplicate records. Java ZooKeeper may log
+/// records twice when it synchronizes with a leader, but never more records than it received in that synchronization.
 const REMEMBERED_RECORDS_MAX: usize = 65_536;
 
 /// Returns whether transaction `next` may follow `last` in a log: it must be either the next in the same epoch or the
@@ -164,8 +164,8 @@ impl LogIterator {
             if at_end || (self.current.is_none() && !self.open_upcoming()?) {
                 return Ok(None);
             }
-            // `advance` returns a position instead of the record, because the record would keep the reader borrowed
-            // across the loop.
+            // `advance` returns the record's position rather than the record itself, because a returned record would
+            // keep the reader borrowed across loop iterations.
             let Some(seen) = self.advance()? else {
                 continue;
             };
@@ -200,8 +200,8 @@ impl LogIterator {
         &self.files
     }
 
-    /// The partial writes that were skipped ([`ReadRules::rejoins`]), for each file that has any. The list is complete
-    /// once the end of the log has been reached.
+    /// Returns the byte ranges in each log file that were skipped as partial writes ([`ReadRules::rejoins`]). Omits
+    /// files in which nothing was skipped. The list is complete once the end of the log has been reached.
     pub(crate) fn skipped(&self) -> &[(LogFile, Vec<Range<u64>>)] {
         &self.skipped
     }
@@ -245,8 +245,8 @@ impl LogIterator {
         if is_first && zxid != self.files[file].first {
             return Err(self.damage(found, LogProblem::Name(zxid)));
         }
-        // Skip the record of a request that Java ZooKeeper could not decode. It logs such a request as a failure and
-        // reuses the zxid of the previous transaction.
+        // When Java ZooKeeper cannot decode a request, it logs a failure record that reuses the previous transaction's
+        // zxid. Skip such records.
         if self.last == Some(zxid) && is_failure(body) {
             return Ok(None);
         }
@@ -278,8 +278,8 @@ impl LogIterator {
         if zxid <= self.base {
             return Ok(Sequence::Skipped);
         }
-        // Gaps up to `base` are permitted, because a snapshot from a leader may contain transactions that the older log
-        // files lack.
+        // Allow gaps in the log up to `base`, the zxid after which the caller wants transactions. A snapshot received
+        // from a leader may contain transactions that the older log files lack.
         let before = self.last.map_or(self.base, |last| last.max(self.base));
         if follows(before, zxid) {
             Ok(Sequence::New)

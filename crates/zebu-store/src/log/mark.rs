@@ -32,8 +32,8 @@ const MAGIC: [u8; 8] = *b"zebuMark";
 /// Contents of a flush mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Mark {
-    /// Offset up to which the file had been synced when the batch ending in this mark was written. All earlier bytes
-    /// are durable.
+    /// Offset at which the batch before this flush mark begins. All earlier bytes had already been synced when the
+    /// batch was written.
     pub(super) batch_start: u64,
     /// End of the last record, which is also the start of the mark.
     pub(super) end: u64,
@@ -52,8 +52,8 @@ impl Mark {
         bytes
     }
 
-    /// Decodes a mark from the last [`MARK_BYTES`] bytes of a file's data, starting at `offset`. Returns `None` if
-    /// there is no intact mark.
+    /// Decodes a flush mark. `bytes` are the last [`MARK_BYTES`] bytes of a log file's data, and `offset` is their
+    /// position in the file. Returns `None` if they are not an intact flush mark.
     pub(super) fn decode(bytes: &[u8], offset: u64) -> Option<Self> {
         let longs = bytes.get(ZEROS + 8..ZEROS + 24)?;
         let (batch_start, end) = longs.split_at(8);
@@ -65,8 +65,9 @@ impl Mark {
     }
 }
 
-/// Returns whether at least one sector of the record at `offset` was never written: it still contains zeros, or the
-/// mark of the previous batch. `bytes` begin at `offset` and extend to the end of the record's last sector.
+/// Returns whether at least one sector of the record at `offset` was never written. Such a sector still contains zeros,
+/// or the trailer (flush mark) of the previous batch. `bytes` begin at `offset` and extend to the end of the record's
+/// last sector.
 ///
 /// A few flipped bits are not mistaken for an unwritten sector.
 pub(super) fn sector_missing(bytes: &[u8], offset: u64) -> bool {

@@ -58,8 +58,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First zxid in the required log file.
     first: Zxid,
-    /// The epoch in `acceptedEpoch` when this marker was written. If that epoch changes, recovery no longer requires
-    /// the log file to exist.
+    /// The epoch that the `acceptedEpoch` file held when `zebu.expected-log` was written. If `acceptedEpoch` changes,
+    /// recovery no longer requires the log file to exist.
     accepted: Option<Epoch>,
 }
 
@@ -81,8 +81,8 @@ impl ExpectedLog {
 }
 
 impl Shared {
-    /// Records in `zebu.newest-log` that the log file starting at zxid `first` has flush marks (see `mark.rs`). The log
-    /// file must already be durable.
+    /// Writes the name of the log file that starts at zxid `first` to `zebu.newest-log`. This tells recovery that the
+    /// log file has flush marks, the batch trailers described in `mark.rs`. The log file must already be durable.
     pub(super) fn note_newest_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_whole(
             &self.log_dir,
@@ -107,9 +107,9 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Writes the current `acceptedEpoch` to the second line of `zebu.expected-log`. Call this once the server has
-    /// received the history of that epoch's leader. From then on, neither zebu nor a Java server will truncate this
-    /// log. The caller must sync the directory.
+    /// Copies the epoch in `acceptedEpoch` to the second line of `zebu.expected-log`. Call this once the server has
+    /// synchronized with that epoch's leader, because neither zebu nor a Java server will truncate the log for that
+    /// leader afterwards. The caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {
@@ -130,16 +130,16 @@ impl Shared {
         let text = ExpectedLog { first, accepted }.to_text();
         match write(self, &self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
             Ok(()) => *expected = Some(first),
-            // The snapshot disk is full, but the log may be on a different disk, so keep logging. The previous
-            // `zebu.expected-log` remains valid.
+            // The disk that holds the snapshots is full, so `zebu.expected-log` cannot be updated. Its old contents
+            // remain valid. Keep logging, because the log may be on a different disk.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => {}
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    /// Returns the first transaction of the log file that `zebu.expected-log` requires, or `None` if there is no valid
-    /// marker or `acceptedEpoch` no longer matches it.
+    /// Returns the first zxid of the log file that must exist according to `zebu.expected-log`. Returns `None` if
+    /// `zebu.expected-log` is missing or invalid, or if `acceptedEpoch` has changed since it was written.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {
@@ -162,9 +162,9 @@ impl Shared {
     /// Returns an error if the newest log file is missing and no snapshot contains its transactions, because
     /// acknowledged transactions are then lost. `base` is the zxid of the newest snapshot.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // After a snapshot begins, the log rolls over at the first write that contains only newer transactions. A
-        // snapshot therefore covers every log file started before it, except perhaps for the last few transactions,
-        // which were being written when the snapshot began.
+        // Once a snapshot has begun, the log switches to a new file at the first write whose transactions are all newer
+        // than the snapshot. A snapshot therefore includes the transactions of every log file started before it. The
+        // only possible exceptions are the last few, which were being written when the snapshot began.
         let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
         match self.noted_log()?.filter(|first| !is_replaced(first)) {
             None => Ok(()),

@@ -24,12 +24,12 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     let cut = || {
         let file = disk.open_writable(path)?;
         file.set_len(offset)?;
-        // Make the truncation durable before writing the flush mark. If old records followed the mark after a crash,
-        // the file would look damaged.
+        // Make the truncation durable before writing the flush mark (the trailer that ends the log's data). Otherwise,
+        // a crash could leave old records after the trailer, and the file would look damaged.
         file.sync_all()?;
         match file.write_at(&mark.encode(), offset) {
-            // The disk is full, so omit the flush mark. A log is valid without one, and the server must still be able
-            // to start.
+            // The disk is full, so omit the flush mark (the trailer after the last record). A log is valid without one,
+            // and the server must still be able to start.
             Err(error) if is_out_of_space(&error) => file.set_len(offset)?,
             written => written?,
         }
@@ -47,7 +47,7 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
 pub(crate) fn make_writable(disk: &dyn Disk, reader: &LogFileReader) -> Result<(), StoreError> {
     match disk.open_writable(&reader.log().path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => cut_out(disk, reader, &[]),
-        // Any other error is reported when the caller writes to the file.
+        // Ignore errors other than a denied permission. The caller will get them when it writes to the file.
         _ => Ok(()),
     }
 }

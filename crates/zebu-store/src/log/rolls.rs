@@ -10,7 +10,7 @@ use zebu_proto::Zxid;
 /// would not notice at startup if the file were missing.
 #[derive(Debug, Default)]
 pub struct LogRolls {
-    /// The last zxid of each snapshot, kept until the log has rolled over after that zxid.
+    /// The last zxid of each snapshot for which the log has not yet rolled over to a new file.
     after: Vec<Zxid>,
 }
 
@@ -20,8 +20,9 @@ impl LogRolls {
         self.after.push(last);
     }
 
-    /// Forgets the snapshots that end before `next`, the next transaction to log. Returns whether there were any; the
-    /// caller must then call [`LogWriter::roll`](crate::LogWriter::roll).
+    /// Returns whether the log must roll over before transaction `next` is logged, in which case the caller must call
+    /// [`LogWriter::roll`](crate::LogWriter::roll). A rollover is due once for any snapshots that end before `next`;
+    /// this method removes them from the list.
     pub fn take_due(&mut self, next: Zxid) -> bool {
         let count = self.after.len();
         self.after.retain(|last| *last >= next);

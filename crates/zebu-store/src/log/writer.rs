@@ -16,9 +16,9 @@ use crate::{DiskFile, StoreError, layout};
 const PREALLOC_MARGIN_BYTES: u64 = 4096;
 /// Size at which buffered records are written to the file. This bounds the memory used by a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-/// Size of the chunks in which the log file is zero-filled ahead of the records (the "step" in the table below). The
-/// first write into a chunk zeroes the rest of that chunk. Later writes within the chunk do not change the file's
-/// metadata, so they sync faster.
+/// The log file is filled with zeros ahead of the records, one chunk at a time. This is the chunk size ("step" in the
+/// table below). The first write into a chunk zeroes the rest of that chunk. Later writes within the chunk do not
+/// change the file's metadata, so they sync faster.
 ///
 /// The table shows the median and 99th-percentile flush times in microseconds, for batches of 1 to 300 records of 166
 /// bytes each, measured on ext4 in a virtual machine. The first row is Java ZooKeeper's approach: it extends the file
@@ -70,8 +70,8 @@ struct OpenLog {
     zeroed: u64,
     /// Whether anything was written since the last sync.
     dirty: bool,
-    /// First zxid in the log file. Becomes `None` once the first flush has marked the file as required in
-    /// `zebu.expected-log`.
+    /// First zxid in the log file, until the file's name has been written to `zebu.expected-log`. The first flush does
+    /// that and sets this field to `None`.
     unnoted: Option<Zxid>,
 }
 
@@ -170,7 +170,8 @@ impl LogWriter {
         Some((&open.path, open.position))
     }
 
-    /// The last transaction appended. Before the first append, the transaction that this writer continues from.
+    /// Returns the zxid of the last transaction appended. Before the first append, returns the zxid that was passed in
+    /// when the writer was created.
     #[must_use]
     pub const fn last_zxid(&self) -> Zxid {
         self.last

@@ -37,8 +37,8 @@ pub struct ServerState {
 /// Why a Java server refuses to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The end of a log is incomplete after a power failure. Java ZooKeeper treats this as damage, and an operator must
-    /// remove the incomplete record.
+    /// A power failure left an incomplete record at the end of the log. Java ZooKeeper treats this as damage, and an
+    /// operator must remove the record.
     Torn(String),
     /// The files contradict each other.
     Contradiction(String),
@@ -178,7 +178,7 @@ fn take_record(bytes: &[u8]) -> Result<Option<(i64, &[u8])>, &'static str> {
     Ok(is_whole.then(|| (checksum, &rest[..len])))
 }
 
-/// Returns the epoch of the history that ends with `last`.
+/// Returns the current epoch that a Java server would start with if its last transaction is `last`.
 fn current_epoch(disk: &SimDisk, dir: &Path, last: Zxid) -> Result<Epoch, Refusal> {
     let number = |name: &str| -> Option<Epoch> {
         let text = disk.contents(&dir.join(name))?;

@@ -66,7 +66,8 @@ impl SimDisk {
         self.state().tear = tear;
     }
 
-    /// Makes one operation fail. `operation` is its index, as counted by [`SimDisk::operations`].
+    /// Schedules `fault` for one disk operation. `operation` is the index of that operation, as counted by
+    /// [`SimDisk::operations`].
     pub fn fail_at(&self, operation: u64, fault: Fault) {
         self.state().planned = Some((operation, fault));
     }

@@ -289,7 +289,8 @@ impl State {
         let tear = self.tear;
         if let Some(inode) = self.inodes.get_mut(&inode) {
             match fault {
-                // Apply only the changes since the last sync. Data that a failed sync discarded remains lost.
+                // Make only the changes since the last sync durable. Data that an earlier, failed sync discarded stays
+                // lost.
                 None => {
                     for change in std::mem::take(&mut inode.changes) {
                         change.apply(&mut inode.durable);
@@ -304,8 +305,8 @@ impl State {
     }
 
     pub(super) fn restart(&mut self) {
-        // As in a journalling file system, changes to file names become durable in the order in which they were made. A
-        // random number of them survive.
+        // As in a journalling file system, file creations, renames and removals become durable in the order in which
+        // they were made. Keep a random number of the oldest pending ones, and discard the rest.
         let done = self.random.below(self.name_changes.len() as u64 + 1);
         self.keep_names(done, |_| true);
         self.name_changes.clear();

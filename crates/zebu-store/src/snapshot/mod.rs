@@ -20,16 +20,16 @@ use crate::{Disk, RecoverySink, SinkError, SnapshotFile, StoreError};
 pub(crate) use reader::{Loaded, is_cut_short, load, looks_whole};
 pub use writer::SnapshotWriter;
 
-/// End mark that follows each checksum in a snapshot: the serialized string `/`. The checksum and this mark form a
-/// seal.
+/// The serialized string `/`, which follows each checksum in a snapshot. A checksum together with this string is called
+/// a seal.
 const SEAL_END: [u8; 5] = *b"\0\0\0\x01/";
-/// Length of a seal: a checksum followed by [`SEAL_END`].
+/// Length of a checksum plus the [`SEAL_END`] marker that follows it.
 const SEAL_BYTES: usize = 13;
 
 /// A tree's digest as of a given zxid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotDigest {
-    /// The transaction at which the digest was taken. May be later than the one in the snapshot's file name.
+    /// Zxid at which the digest was computed. May be higher than the zxid in the snapshot's file name.
     pub zxid: Zxid,
     /// Digest algorithm version: see [`zebu_proto::txn::TxnDigest::VERSION`].
     pub version: i32,
@@ -40,9 +40,10 @@ pub struct SnapshotDigest {
 /// Optional sections that follow the nodes in a snapshot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sections {
-    /// Digest of the tree. Written by release 3.6 and later, unless digests are disabled.
+    /// Digest of the tree. Written by ZooKeeper 3.6 and later, unless digests are disabled.
     pub digest: Option<SnapshotDigest>,
-    /// Last transaction applied before the snapshot was complete. Written by release 3.9 and later, unless disabled.
+    /// Last transaction applied before the snapshot was complete. Written by ZooKeeper 3.9 and later, unless
+    /// `serializeLastProcessedZxid.enabled` is false.
     pub last_zxid: Option<Zxid>,
 }
 

@@ -15,8 +15,8 @@ use crate::{Compression, Disk, SnapshotFile, SnapshotProblem, StoreError};
 
 /// Initial size of the buffer for uncompressed bytes. The buffer grows if a record is longer.
 const BUFFER_BYTES: usize = 256 << 10;
-/// Maximum length of the optional sections that follow a snapshot's first checksum. Leaves room for a version 1 digest,
-/// which is a string.
+/// Maximum length of the optional data (the tree digest and the last zxid) that follows a snapshot's first checksum.
+/// Large enough for version 1 of the digest format, which stores the digest as a string.
 const SECTIONS_BYTES_MAX: usize = 1024;
 
 /// Summary of a loaded snapshot.
@@ -48,8 +48,8 @@ pub(crate) fn looks_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> Result<bo
     })
 }
 
-/// Returns whether `error`, from loading `snapshot`, indicates an interrupted write. Applies only to compressed
-/// snapshots, whose ending [`looks_whole`] does not check.
+/// Returns whether `snapshot` failed to load with `error` because writing it was interrupted. Applies only to
+/// compressed snapshots, because [`looks_whole`] does not check how those end.
 pub(crate) fn is_cut_short(disk: &dyn Disk, snapshot: &SnapshotFile, error: &StoreError) -> bool {
     let StoreError::Snapshot { problem, .. } = error else {
         return false;
@@ -132,7 +132,7 @@ enum Step {
     Last(Result<(), SinkError>),
 }
 
-/// Size of the optional last-zxid section at the end of a snapshot, including the checksum and end mark that follow it.
+/// Size of the optional last zxid at the end of a snapshot, including the checksum and terminator that follow it.
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
 
 /// A snapshot's uncompressed bytes and their checksum.
@@ -358,8 +358,8 @@ impl Stream<'_> {
             };
             return Err(self.problem(problem));
         }
-        // If a record does not fit, grow the buffer to twice the number of bytes it holds. The record's own length
-        // field is not trusted.
+        // If a record does not fit, grow the buffer to twice the amount of data currently in it. Do not size the buffer
+        // from the record's length field, which may be corrupt.
         let room = self.buffer_bytes.max(self.filled * 2);
         if self.buffer.len() < room {
             self.buffer.resize(room, 0);

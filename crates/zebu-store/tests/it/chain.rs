@@ -20,7 +20,8 @@ fn a_missing_file_in_the_middle_is_refused() {
     assert_eq!(damage.before, Some(Zxid(5)));
 }
 
-/// The remaining log files look complete. Only `zebu.expected-log` shows that the last one is missing.
+/// If the newest log file is deleted, the remaining ones still look complete. Only `zebu.expected-log` shows that a
+/// file is missing.
 #[test]
 fn a_missing_file_at_the_end_is_refused() {
     let written = || {
@@ -30,7 +31,7 @@ fn a_missing_file_at_the_end_is_refused() {
         bench
     };
     let bench = written();
-    // The server follows later leaders but logs no new transactions, so `log.6` is still required.
+    // The server follows a leader in a later epoch but logs no new transactions, so `log.6` is still required.
     let store = bench.open();
     store.write_epoch(EpochFile::Accepted, Epoch(3)).unwrap();
     store.write_epoch(EpochFile::Current, Epoch(3)).unwrap();
@@ -95,8 +96,8 @@ fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     };
     let error = unfinished(&[2 * EPOCH + 1, 2 * EPOCH + 2]).unwrap_err();
     assert!(matches!(error, StoreError::SnapshotLost { .. }), "{error}");
-    // Recovery succeeds in two cases. If the log ends before the snapshot's zxid, the unsynced end of the log may have
-    // been lost together with the snapshot. If the log contains that zxid, nothing is missing.
+    // Recovery succeeds despite the incomplete snapshot in two cases. If the log ends before the snapshot's zxid, the
+    // missing transactions may never have reached the disk. If the log contains that zxid, nothing is missing.
     assert_eq!(unfinished(&[]).unwrap(), Zxid(3));
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }
@@ -131,8 +132,8 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
     }
 }
 
-/// A snapshot whose zxid has counter 0 may be a leader's tree, so it may contain transactions from the previous epoch
-/// that are not in any log.
+/// A snapshot taken at the start of an epoch (zxid counter 0) may have come from a leader. It may therefore contain
+/// transactions from the previous epoch that are not in any local log file.
 #[test]
 fn a_damaged_snapshot_from_the_start_of_an_epoch_is_missed_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
@@ -187,7 +188,8 @@ fn a_failure_that_repeats_the_previous_zxid_is_skipped() {
         "log.1",
         &log_bytes(&[txn(1, 9), failure(1), failure(1), failure(2), failure(2), txn(3, 9)]),
     );
-    // The first request after a restart could not be decoded.
+    // A Java server could not decode the first request after a restart, so its new log file begins with a failure
+    // record.
     bench.put("log.3", &log_bytes(&[failure(3), txn(4, 9)]));
     assert_eq!(bench.recover().unwrap().0.zxids(), [1, 2, 3, 4]);
     let store = bench.open();
@@ -252,9 +254,9 @@ fn a_torn_tail_before_another_log_file_is_accepted_if_no_transaction_is_missing(
     }
 }
 
-/// A power failure loses two sectors of zebu's last batch, including its flush mark. A Java server stops reading at the
-/// gap, and continues in a new file. The gap must not prevent zebu from starting, even after zebu has written more log
-/// files, and even if a snapshot hides the gap at first.
+/// A power failure loses two sectors of the last batch that zebu wrote, including the batch's trailer (the flush mark).
+/// A Java server stops reading at the gap, and continues in a new file. The gap must not prevent zebu from starting,
+/// even after zebu has written more log files, and even if the gap is at first older than the latest snapshot.
 #[test]
 fn a_gap_in_the_last_batch_is_removed_after_a_java_server_has_continued() {
     for has_snapshot in [false, true] {
@@ -372,7 +374,7 @@ fn an_older_snapshot_and_the_log_replace_a_damaged_snapshot() {
         write_snapshot(&bench.open(), 7, 30, Sections::default());
         bench.change("snapshot.7", |bytes| bytes[index] ^= 0x11);
         let (seen, recovered) = bench.recover().unwrap();
-        // The sink keeps nothing from the damaged snapshot.
+        // No data from the damaged snapshot remains in the recovered state.
         assert_eq!(seen.nodes.len(), 4, "byte {index}");
         assert_eq!(seen.begins, 2);
         assert_eq!(seen.zxids(), (1..=9).collect::<Vec<_>>());

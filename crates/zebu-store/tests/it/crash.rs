@@ -19,7 +19,7 @@ fn options() -> StoreOptions {
     }
 }
 
-/// The state that the store has acknowledged so far, across all restarts of the server.
+/// The data that the store has reported as durable so far, across all restarts of the server.
 #[derive(Debug, Default)]
 struct Promised {
     flushed: i64,
@@ -162,7 +162,7 @@ fn acknowledged_data_survives_repeated_faults_of_every_kind() {
     }
 }
 
-/// A history that is sometimes truncated and then continues with different transactions.
+/// A transaction history that is sometimes truncated and then extended with different transactions.
 #[derive(Default)]
 struct ChangingHistory {
     salts: Vec<usize>,
@@ -437,9 +437,9 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
         disk
     };
     let install = |disk: &SimDisk| install_snapshot(&open(disk)?, new, 3);
-    // Each test case runs the server three times, with one fault per run. The first fault hits the sync after the
-    // installed snapshot is renamed, the second hits the sync after the old snapshot is removed, and the third hits any
-    // later operation. The ranges also include neighbouring operations, in case the order of operations changes.
+    // Each test case runs the server three times, with one fault per run. The first fault makes the sync fail after the
+    // new snapshot is renamed. The second makes the sync fail after the old snapshot is removed. The third affects any
+    // later operation. Each fault is also tried on neighbouring operations, in case the store changes their order.
     let operations =
         (3..6).flat_map(|first| (0..4).flat_map(move |second| (0..5).map(move |third| (first, second, third))));
     for (first, second, third) in operations {
@@ -464,7 +464,8 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
     }
 }
 
-/// Java ZooKeeper does not sync its snapshots, so truncation has to.
+/// Java ZooKeeper does not sync its snapshots, so truncation must sync the snapshot that it keeps before it removes
+/// newer ones.
 #[test]
 fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
     for seed in 0..20 {

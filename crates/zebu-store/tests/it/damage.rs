@@ -13,7 +13,7 @@ use crate::support::{Bench, RECORD_OVERHEAD, Seen, log_bytes, recover, txn};
 const COUNT: i64 = 6;
 const HEADER: usize = 16;
 
-/// Creates a Java-style log, without flush marks.
+/// Creates a log as a Java server would write it, without the trailers (flush marks) that zebu adds after each batch.
 fn java() -> (Bench, String) {
     let bench = Bench::new();
     let name = bench.put_log(1..=COUNT);
@@ -146,8 +146,8 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
             if first == COUNT || (nothing_follows && !bench.exists("zebu.newest-log")) {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
-                // Recovery must fail, because either the flush mark shows that the damage precedes the last batch, or
-                // complete records follow the damage.
+                // Recovery must fail, because this cannot be an interrupted write. Either the last batch's trailer (the
+                // flush mark) shows that the damage is in an earlier batch, or complete records follow the damage.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
                 assert_eq!(damage.after.is_none(), nothing_follows);

@@ -56,7 +56,7 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
     assert_eq!(starts_without_copy, 3);
 }
 
-/// `zebu.expected-log` marks the newest log file as required, so the marker must be removed before the log file.
+/// `zebu.expected-log` says that the newest log file must exist, so it must be removed before that log file is.
 #[test]
 fn a_log_file_without_a_record_is_removed_although_the_disk_is_full() {
     let bench = Bench::new();

@@ -11,7 +11,8 @@ use crate::support::{Seen, open, options, recover};
 
 const LAST_OF_FIRST_RUN: i64 = 0x1e;
 const RELEASES: [&str; 2] = ["3.8.0", "3.9.4"];
-/// Older releases, with default settings only. Release 3.6 was the first to write a digest into snapshots.
+/// Older ZooKeeper releases, for which there is test data with default settings only. ZooKeeper 3.6 was the first to
+/// write a digest into snapshots.
 const OLDER_RELEASES: [&str; 3] = ["3.5.10", "3.6.4", "3.7.2"];
 const VARIANTS: [&str; 4] = ["plain", "nodigest", "gz", "snappy"];
 
@@ -63,7 +64,7 @@ fn directories_of_older_releases_load() {
         assert!(found.cuts.is_empty(), "{:?}", found.cuts);
         assert_eq!(seen.digest.is_some(), release != "3.5.10");
         check_tree(&seen);
-        // The sink checks that each record re-encodes to the same bytes.
+        // During recovery, the test's `RecoverySink` checks that each record re-encodes to the same bytes.
         let (seen, found) = recovered(release, "plain", |name| name != "snapshot.1e");
         assert_eq!(found.snapshot.unwrap().zxid, Zxid(0));
         assert_eq!(seen.zxids(), (1..=0x21).collect::<Vec<_>>());
@@ -123,7 +124,7 @@ fn check_owners(seen: &Seen) {
     assert_eq!(owner("/p"), Owner::None);
 }
 
-/// The sink checks that each record re-encodes to the same bytes.
+/// During recovery, the test's `RecoverySink` checks that each record re-encodes to the same bytes.
 #[test]
 fn every_kind_of_transaction_is_read() {
     for release in RELEASES {

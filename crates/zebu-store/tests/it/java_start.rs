@@ -59,7 +59,8 @@ fn append(store: &Store, after: Zxid, parts: &[(u32, std::ops::RangeInclusive<i6
 struct DiskWork {
     name: &'static str,
     run: fn(&Store) -> Result<(), StoreError>,
-    /// Returns whether a recovered state is valid, no matter where the operation was interrupted.
+    /// Returns whether a recovered state is acceptable. Must be true no matter where the disk operation was
+    /// interrupted.
     is_valid: fn(ServerState) -> bool,
 }
 
@@ -97,8 +98,8 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The server must not report the leader's epoch as its current epoch, nor any other epoch whose first
-            // transactions it lacks.
+            // The current epoch must be that of the last transaction. It may differ only if the log stops exactly at
+            // the end of an epoch, and even then it must not be the new leader's epoch (7).
             is_valid: |state| {
                 let epoch = state.last.epoch();
                 let has_begun = epoch == state.current;
@@ -196,8 +197,8 @@ fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     }
 }
 
-/// An early version of zebu (format 1) was interrupted while removing the old history. No server has used the directory
-/// since.
+/// An early version of zebu (format 1) received a snapshot from a leader, and was interrupted while deleting its older
+/// snapshots and logs. No server has used the directory since.
 #[test]
 fn an_installation_of_format_1_is_completed_if_no_server_continued_from_it() {
     for newer in [5 * EPOCH + 4, 2 * EPOCH + 30] {

@@ -67,7 +67,7 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     disk.damage(Path::new("/moved/version-2/log.1"), |bytes| *bytes = log);
     assert_eq!(recover(&open("/moved")).unwrap().1.last_zxid, Zxid(5));
 
-    // Once a later snapshot covers the log, the log is no longer needed.
+    // Once a newer snapshot contains all the transactions in the log, the log is no longer needed.
     write_snapshot(&open("/logs"), 5, 3, Sections::default());
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }

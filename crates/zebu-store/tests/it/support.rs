@@ -1,4 +1,4 @@
-//! A sink that records everything it receives, and helpers that write test data.
+//! A `RecoverySink` that records all the recovered data it receives, and helpers that write test data.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -75,8 +75,8 @@ fn contradicting_epochs_are_refused() {
     );
 }
 
-/// A Java server crashed while receiving a new history, before it had written `currentEpoch` or renamed it into place.
-/// The server must then use the epoch of the last transaction on disk, not the leader's epoch.
+/// A Java server crashed while receiving a new leader's transactions, before it had finished updating `currentEpoch`.
+/// At the next startup, the current epoch must be that of the last transaction on disk, not the leader's epoch.
 #[test]
 fn the_current_epoch_follows_later_data() {
     for announced in [None, Some(b"7")] {

@@ -1,4 +1,4 @@
-//! Checks ACLs: every ACL version matches what some request set, and versions never decrease.
+//! Checks that each version of a node's ACL was set by some request, and that ACL versions never decrease.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::history::{Answer, Outcome, Record, Request};
 struct Sight<'a> {
     zxid: i64,
     stat: Stat,
-    /// The user in the ACL. `None` if the reply contains only the Stat.
+    /// The user named in the ACL that the server returned. `None` if the reply contains only the node's Stat.
     user: Option<&'a str>,
     record: &'a Record,
 }

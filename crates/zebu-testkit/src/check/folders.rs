@@ -8,11 +8,12 @@ use crate::client::code;
 use crate::history::{Answer, Outcome, Request};
 use crate::load::worker::number;
 
-/// Paths of the nodes written by requests. Sequential nodes are named by the server, so the checker takes their names
-/// from the create reply or, if that was lost, from a later child list.
+/// Paths of the nodes that requests wrote to. The server chooses the names of sequential nodes, so the checker takes
+/// each name from the reply to the create. If that reply was lost, it takes the name from a later child list.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
-    /// Full path of each sequential node, keyed by record index and the request's index within its multi.
+    /// Full path of each sequential node. The key identifies the create request: its index in the history, and its
+    /// position within a multi.
     sequential: BTreeMap<(usize, usize), String>,
 }
 
@@ -103,18 +104,18 @@ pub(super) fn paths(history: &mut History<'_>) -> Paths {
 enum Change<'a> {
     Made(&'a str),
     Gone(&'a str),
-    /// A session ended, which deleted all its ephemeral nodes.
+    /// A session ended, so all its ephemeral nodes were deleted.
     Ended(i64),
     /// The folder itself was deleted.
     Removed(usize),
-    /// The folder could not be deleted, because it had children.
+    /// A request to delete the parent node was refused because the node had children.
     Kept(usize),
     Listed(usize),
 }
 
 impl Change<'_> {
-    /// Returns the sort order for changes with the same zxid: the folder's deletion first, then changes to its
-    /// children, then observations.
+    /// Returns the sort order for entries with the same zxid. The parent node's deletion comes first, then changes to
+    /// its children, then replies that only observed the children.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -128,12 +129,12 @@ impl Change<'_> {
 #[derive(Default)]
 struct Folder<'a> {
     changes: Vec<(i64, Change<'a>)>,
-    /// Number of unanswered creates. Each may have been executed at any time, or not at all.
+    /// Number of requests to create a child that got no reply. Each may have been executed at any time, or not at all.
     open_creates: i64,
 }
 
-/// Compares every child list with the children known to exist at its zxid. Each discrepancy is added to the affected
-/// node's entry in `lives`, to be checked later.
+/// Compares each child list that a client read with the children known to exist at that zxid. Each difference is
+/// recorded in `lives` as a fact about the affected child, and is checked later with that node's other facts.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -219,7 +220,8 @@ struct Walk<'a, 'b> {
     there: BTreeSet<String>,
     /// Zxid of the last known change to the child list.
     changed: i64,
-    /// Number of children known to have been created so far. Also the next sequence number.
+    /// Number of children known to have been created so far. This is also the sequence number of the next sequential
+    /// child.
     created: i64,
     /// Number of unanswered creates that may have been executed but are not included in `created`.
     open_creates: i64,
@@ -282,8 +284,8 @@ impl Walk<'_, '_> {
                 describe(record)
             ));
         }
-        // The `cversion` that clients see is the number of creations plus the number of deletions. Adding the number of
-        // children gives twice the number of creations.
+        // The `cversion` that clients see counts both child creations and child deletions. `cversion` plus the current
+        // number of children is therefore twice the number of creations.
         let doubled = i64::from(stat.cversion) + i64::from(stat.num_children);
         if doubled % 2 != 0 {
             self.found
@@ -299,8 +301,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks `created`, the total number of children created so far according to a reply. If it exceeds the number of
-    /// known creates, there must be enough unanswered creates to explain the difference.
+    /// Checks a reply that implies that `created` children have been created so far. If this exceeds the number of
+    /// known creates, there must be enough unanswered create requests to explain the difference.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

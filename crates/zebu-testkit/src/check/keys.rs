@@ -80,11 +80,12 @@ pub(super) struct Event {
     what: What,
 }
 
-/// A kind of fact about a node. Facts with the same zxid are sorted by kind: the write's preconditions first, then its
-/// effects, then observations.
+/// A fact that a reply reveals about a node. Facts with the same zxid are sorted in this order: the preconditions of
+/// the write with that zxid, the effects of that write, and what other requests observed.
 #[derive(Clone, Debug, PartialEq)]
 enum What {
-    /// A check request in a successful multi: the node existed with this version (−1 for any) before the multi ran.
+    /// A version check in a multi succeeded, so the node existed with this version before the multi ran. Version −1
+    /// matches any version.
     Met { version: i32 },
     /// The node was created.
     Made { value: String },
@@ -108,7 +109,7 @@ enum What {
     Read { value: String, stat: Stat },
     /// The node did not exist.
     Absent,
-    /// The node existed, but with a different version.
+    /// A request was refused because of a version mismatch: the node existed, but its version was not `version`.
     Not { version: i32 },
 }
 
@@ -151,8 +152,8 @@ pub(super) struct Lives {
 #[derive(Debug, Default)]
 struct Known {
     events: Vec<Event>,
-    /// Unanswered requests that may have created, set or deleted the node. Each entry is the request's index in the
-    /// history and its expected version.
+    /// Unanswered requests that may have created, set or deleted the node. Each entry holds the request's index in the
+    /// history and the node version that the request required.
     creates: Vec<(usize, i32)>,
     sets: Vec<(usize, i32)>,
     deletes: Vec<(usize, i32)>,
@@ -160,7 +161,7 @@ struct Known {
     mode: Option<Mode>,
     /// Id of the owning session, if the node is ephemeral.
     owner: Option<i64>,
-    /// Send time of the first request that may have deleted a child.
+    /// Send time of the first request that may have deleted one of this node's children.
     child_deleted_ns: Option<u64>,
     /// Whether the session that owns the node was closed.
     is_over: bool,
@@ -219,7 +220,7 @@ impl Lives {
         lives
     }
 
-    /// Adds a fact about a node, derived from a child list.
+    /// Records a fact about the node at `path` that was derived from its parent's child list.
     pub(super) fn add(&mut self, path: &str, event: Event) {
         self.known(path).events.push(event);
     }
@@ -342,7 +343,7 @@ fn ended_by_half(history: &mut History<'_>) {
     }
 }
 
-/// Returns what an executed request proves about its node.
+/// Returns what the success of a request proves about the node that it targets.
 fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     Some(match request {
         Request::Create { value, .. } => What::Made { value: value.clone() },
@@ -363,8 +364,8 @@ fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     })
 }
 
-/// Returns the node that caused a request to be refused, and the state the node must have been in. Returns `None` if no
-/// tree state could explain the error.
+/// For a request refused with error `code`, returns the path of the node responsible and the state that this node must
+/// have been in. Returns `None` if no state of the tree could explain the error.
 fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     let path = request.path()?;
     Some(match (request, code) {
@@ -381,7 +382,7 @@ fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     })
 }
 
-/// The state of a node while its facts are replayed in order.
+/// Tracks a node's state while the checker goes through the facts about it in zxid order.
 struct Life<'a, 'b> {
     path: &'a str,
     history: &'a mut History<'b>,
@@ -391,14 +392,14 @@ struct Life<'a, 'b> {
     died: i64,
 }
 
-/// The state of an existing node. A field is `None` if its value comes from an unanswered write whose data was never
-/// read.
+/// The state of an existing node. A field is `None` if it is unknown, because the write that set it got no reply and no
+/// client read the data from that write.
 #[derive(Clone, Debug)]
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The last data version confirmed by a reply. Any later version comes from an unanswered `setData`, which may have
-    /// been executed at any point before the next version that a reply confirms.
+    /// The node's last data version that a reply confirmed. Higher versions come from unanswered `setData` requests.
+    /// Those may have been executed at any time before the next confirmed version.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -495,8 +496,8 @@ impl Life<'_, '_> {
                     self.wrong(event, &format!("version {asked} was asked for"));
                 }
             }
-            // Without a Stat, check only that the node exists and has the required version. The next read shows whether
-            // this `setData` is consistent with the rest of the history.
+            // No Stat is known for this `setData`, so check only that the node exists and has the version that the
+            // request required. The next read shows whether the write is consistent with the rest of the history.
             None => {
                 self.appear(event, "set while it is not there");
                 self.meet(event, asked);
@@ -555,8 +556,9 @@ impl Life<'_, '_> {
     fn be_of(&mut self, event: &Event, czxid: i64, version: i32) {
         let other = self.state.as_ref().is_some_and(|state| match state.czxid {
             Some(known) => known != czxid,
-            // If the node's czxid is unknown, look for contradictions: versions only increase, and a node cannot be set
-            // before it is created.
+            // If the node's czxid is unknown, look for other signs that the reply describes a different node at the
+            // same path: its version is lower than the known one, or it was created after the known node was last
+            // modified.
             None => version < state.version || state.mzxid.is_some_and(|mzxid| mzxid < czxid),
         });
         if other {
@@ -627,9 +629,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain a version lower than `below` by assuming that an unanswered delete and an unanswered create
-    /// replaced the node. Consumes both writes, since each can explain only one event. Returns `false` if there is no
-    /// such pair.
+    /// Tries to explain why the node's version is lower than `below`, by assuming that an unanswered delete and an
+    /// unanswered create replaced the node. Marks both requests as used, because each can explain only one observation.
+    /// Returns `false` if there is no such pair of requests.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -642,8 +644,9 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Advances the node to this version (−1 matches any). Reports a violation if the node is already past it, or if
-    /// there is no unanswered `setData` request to explain each version increase.
+    /// Raises the node's tracked version to `version`, or does nothing if `version` is −1. Each increment must be
+    /// explained by an unanswered `setData` request. Reports a violation if one is not, or if the tracked version is
+    /// already higher.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;
@@ -676,7 +679,7 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Finds and consumes an unanswered write that may have caused `event`, so that the write cannot also explain
+    /// Finds an unanswered write that may have caused `event`, and marks it as used so that it cannot also explain
     /// another event. Returns `false` if there is none.
     fn explain(&mut self, event: &Event, kind: Kind, versions: RangeInclusive<i32>) -> bool {
         let found = self.find(event, kind, &versions);
@@ -686,9 +689,9 @@ impl Life<'_, '_> {
         found.is_some()
     }
 
-    /// Finds an unanswered write of this kind that may have caused `event`. The write must have been sent before the
-    /// event was observed, and its expected version, if any, must be in `versions`. Prefers conditional writes, then
-    /// the most recent write, because older writes may be needed to explain older events.
+    /// Finds an unanswered write of type `kind` that may have caused `event`. The write must have been sent before the
+    /// event was observed. If it required a node version, that version must be in `versions`. Prefers writes that
+    /// required a version, and then the most recent write, because older writes may be needed to explain older events.
     fn find(&self, event: &Event, kind: Kind, versions: &RangeInclusive<i32>) -> Option<usize> {
         let records = self.history.records;
         let deadline = records[event.record].returned_ns;

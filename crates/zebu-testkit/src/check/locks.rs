@@ -1,5 +1,5 @@
-//! Checks that no two clients hold the lock at the same time. The lock belongs to the session whose node has the lowest
-//! sequence number.
+//! Checks that no two test clients hold their shared lock at the same time. Each client that wants the lock creates a
+//! sequential node, and the session whose node has the lowest sequence number holds it.
 
 use std::collections::BTreeMap;
 
@@ -7,14 +7,14 @@ use super::{History, Property, describe};
 use crate::history::{Answer, Outcome, Record, Request};
 use crate::load::worker::{LOCK, LOCKED, number};
 
-/// The zxid range during which a node held the lock for its session.
+/// The range of zxids during which a session held the lock through one of its nodes in the lock queue.
 #[derive(Clone, Debug)]
 struct Hold {
-    /// Zxid of the first child list in which the node had the lowest sequence number.
+    /// Zxid of the first read of the lock queue that showed this node with the lowest sequence number.
     from: i64,
     /// The last zxid at which the node is known to have existed.
     to: i64,
-    /// Index of the history record containing the child list read at zxid `from`.
+    /// Index in the history of the read that listed the lock queue at zxid `from`.
     record: usize,
 }
 
@@ -99,8 +99,8 @@ fn own_nodes(history: &History<'_>) -> BTreeMap<String, i64> {
     history.records.iter().filter_map(made).collect()
 }
 
-/// If the record is a write by a lock holder, returns the holder's queue node. The write succeeds only if that node
-/// still exists.
+/// If the record is a write made while holding the lock, returns the path of the holder's node in the lock queue. Such
+/// a write is a multi that succeeds only if that node still exists.
 fn fenced_by(record: &Record) -> Option<&str> {
     match record.request.parts() {
         [Request::Check { path, .. }, Request::Set { path: locked, .. }] if locked == LOCKED => Some(path),
@@ -108,7 +108,7 @@ fn fenced_by(record: &Record) -> Option<&str> {
     }
 }
 
-/// Checks that lock holders write to [`LOCKED`] in sequence number order.
+/// Checks that lock holders write to [`LOCKED`] in the order of their sequence numbers in the lock queue.
 fn fences(history: &History<'_>) -> Vec<String> {
     let mut writes: Vec<(i64, Option<i64>, usize)> = Vec::new();
     for (index, record) in history.records.iter().enumerate() {

@@ -46,13 +46,13 @@ use crate::history::{Answer, Outcome, Record, Request};
 pub enum Property {
     /// Each write has a unique zxid.
     Zxids,
-    /// A write's zxid is higher than that of any reply received before the write was sent.
+    /// Each write gets a higher zxid than any that clients had received before the write was sent.
     RealTime,
     /// Within a session, the zxids in replies never decrease, and writes are executed in the order sent.
     SessionOrder,
-    /// All replies about a node are consistent with its state at their zxids.
+    /// Each reply about a node is consistent with the node's state at the reply's zxid.
     State,
-    /// Child lists contain exactly the existing nodes.
+    /// Each child list contains exactly the children that existed at the reply's zxid.
     Lists,
     /// No ACL change is lost.
     Acls,
@@ -77,7 +77,7 @@ pub enum Property {
 pub struct Violation {
     /// The violated property.
     pub property: Property,
-    /// Description of the violation, including the records that show it.
+    /// Description of the violation, including the requests and replies that prove it.
     pub text: String,
 }
 
@@ -112,13 +112,14 @@ pub struct Report {
     pub events: u64,
 }
 
-/// All clients' records, and the facts that the checks derive from them.
+/// The requests and replies recorded by all clients, and the facts that the checks derive from them.
 struct History<'a> {
     records: &'a [Record],
-    /// Zxids of unanswered writes known to have been executed, keyed by record index.
+    /// Zxids of writes that got no reply but are known to have been executed, keyed by the write's index in the
+    /// history.
     resolved: BTreeMap<usize, i64>,
-    /// Stats of unanswered writes known to have been executed, because a later read returned their result. Keyed by
-    /// record index and the request's index within its multi.
+    /// The node's Stat after each write that got no reply, but whose data was later read. The key is the write's index
+    /// in the history and its position within a multi.
     resolved_stats: BTreeMap<(usize, usize), Stat>,
     /// Zxid at which each session was closed, keyed by session id.
     closed: BTreeMap<i64, i64>,
@@ -136,7 +137,8 @@ struct Session {
     lives_until_ns: u64,
     /// Send time of an unanswered request to close the session.
     closing_ns: Option<u64>,
-    /// Lowest zxid at which a client saw one of the session's nodes missing because the session had ended.
+    /// Lowest zxid by which the session is known to have ended, because a client saw that one of its ephemeral nodes
+    /// was gone.
     gone_at: Option<i64>,
     /// Highest zxid at which one of the session's nodes is known to have existed.
     shown_at: i64,

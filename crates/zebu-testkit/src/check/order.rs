@@ -21,7 +21,7 @@ pub(super) struct Answered {
 }
 
 impl Answered {
-    /// Collects the reply zxids from the records selected by `chosen`.
+    /// Collects the zxids from the replies in all records for which `chosen` returns true.
     pub(super) fn new(records: &[Record], chosen: impl Fn(&Record) -> bool) -> Self {
         let mut steps: Vec<(u64, i64)> = records
             .iter()

@@ -12,13 +12,14 @@ use super::{History, Property};
 use crate::client::{Mode, Stat};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// Writes that increment the same counter on a node: either its data version or its number of children created.
+/// The writes that increment one of a node's counters: either its data version, or the number of children ever created
+/// under it.
 #[derive(Default)]
 struct Count {
     /// Zxids of the writes that were executed.
     done: Vec<i64>,
-    /// Unanswered writes that must have been executed, because a later write on the same connection was executed. Each
-    /// is represented by the zxid of the later write.
+    /// Writes that got no reply but must have been executed, because a later write on the same connection was executed.
+    /// Their own zxids are unknown, so each entry holds the zxid of that later write.
     due: Vec<i64>,
 }
 
@@ -31,8 +32,9 @@ impl Count {
     }
 }
 
-/// Checks that each node's version and count of created children are high enough. Both must reflect every write known
-/// to have been executed, plus every unanswered write followed by an executed write on the same connection.
+/// Checks that each node's data version and its count of created children are high enough. They must include every
+/// write known to have been executed. They must also include every unanswered write that was followed by an executed
+/// write on the same connection.
 pub(super) fn check(history: &mut History<'_>) {
     let records = history.records;
     let lasting = Lasting::new(history);
@@ -116,7 +118,7 @@ impl Creation {
 
 /// Nodes that are never deleted.
 struct Lasting<'a> {
-    /// Persistent nodes that were created and never targeted by a delete, each with the request that created it.
+    /// Persistent nodes that were created and that no request tries to delete, each with the request that created it.
     nodes: BTreeMap<&'a str, Creation>,
     /// Paths that more than one request tries to create.
     contested: BTreeSet<&'a str>,

@@ -6,11 +6,12 @@ use super::describe;
 use super::order::Answered;
 use crate::history::{Outcome, Record, Request};
 
-/// Returns the number of reads after a `sync`, and descriptions of the stale ones.
+/// Checks the reads that follow a `sync`. Returns how many were checked, and a description of each one that returned
+/// stale data.
 pub(super) fn check(records: &[Record]) -> (u64, Vec<String>) {
     let written = Answered::new(records, |record| record.request.is_write() && record.outcome.is_done());
-    // Lowest zxid that the next read on each connection may show. Tracked per connection, because a `sync` guarantees
-    // nothing once the session has moved to another server.
+    // For each connection, the lowest zxid that its next read is allowed to return. This is tracked per connection,
+    // because a `sync` guarantees nothing once the session has moved to another server.
     let mut synced: BTreeMap<(u32, u32), i64> = BTreeMap::new();
     let mut count = 0;
     let mut stale = Vec::new();

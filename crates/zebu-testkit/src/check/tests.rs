@@ -37,8 +37,8 @@ fn histories_of_a_right_store_check_out() {
     assert!(events > 0, "no event came");
 }
 
-/// Inserts a violation into correct histories generated from several seeds. The checker must find it in every history
-/// where it could be inserted.
+/// Generates correct histories from several seeds, and inserts the violation `plant` into each one where possible.
+/// Asserts that the checker finds every inserted violation.
 fn is_found(plant: Plant) {
     let mut placed = 0;
     for seed in 100..112 {
@@ -347,8 +347,8 @@ fn write_to_a_node_that_is_created_later_is_not_expected() {
     assert!(report.violations.is_empty(), "{:?}", report.violations);
 }
 
-/// Returns a history with two nodes of the given mode. Session 1 creates them at zxids 7 and 8, and another session
-/// later reads both. `found` says which of the nodes still exist at that point.
+/// Returns a history in which session 1 creates two nodes with create mode `mode`, at zxids 7 and 8. Another session
+/// later reads both nodes. `found` says which of them still exist at that point.
 fn fleeting(mode: Mode, lives_ms: u64, found: [bool; 2]) -> Vec<Record> {
     let paths = ["/e/1", "/e/2"];
     let mut folder = create(1, 6);

@@ -15,7 +15,7 @@ enum Kind {
     Children,
 }
 
-/// Zxids of all changes to each path, with separate entries for its data and its child list.
+/// For each path, the zxids at which the node changed. Changes to its data and to its child list are stored separately.
 type Changes<'a> = BTreeMap<(Kind, &'a str), Vec<i64>>;
 
 /// A session's watches, each with the zxid at which it was set.
@@ -98,7 +98,8 @@ fn kinds(event: &Event) -> &'static [Kind] {
     }
 }
 
-/// Returns what a read observes (a node's data or its child list), and the zxid of the last change to it.
+/// For a successful read, returns what was read (a node's data or its child list), and the zxid at which that last
+/// changed.
 fn shown(record: &Record) -> Option<((Kind, &str), i64)> {
     let Outcome::Done { answer, .. } = &record.outcome else {
         return None;

@@ -374,8 +374,8 @@ impl Op {
             }
             Self::Multi(ops) => {
                 for op in ops {
-                    // Inside a multi, use the older create request, as all clients do. Java servers before 3.8.2 lose
-                    // part of a logged multi if it contains create2.
+                    // Inside a multi, use the `create` opcode instead of `create2`, as all client libraries do. Java
+                    // servers before 3.8.2 lose part of a logged multi if it contains `create2`.
                     let number = match op.number() {
                         CREATE2 => CREATE,
                         other => other,
@@ -408,8 +408,8 @@ impl Op {
                 version,
             } => {
                 for text in [joining, leaving, members] {
-                    // Encode `None` as null, just like null node data. To the server, an empty string would mean
-                    // something different.
+                    // Encode `None` as null (length -1), because the server treats null differently from an empty
+                    // string.
                     out.buffer(text.as_deref().map(str::as_bytes));
                 }
                 out.long(*version);
@@ -501,7 +501,7 @@ fn multi_results(reader: &mut Reader<'_>) -> io::Result<Vec<Result<Answer, i32>>
     }
 }
 
-/// Decodes the result of one write in a multi. `number` is the opcode from the result's header.
+/// Decodes the result of one write in a multi. `number` is the opcode in the header that precedes the result.
 fn result(number: i32, reader: &mut Reader<'_>) -> io::Result<Answer> {
     Ok(match number {
         CREATE => Answer::Created {

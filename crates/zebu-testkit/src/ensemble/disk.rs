@@ -49,7 +49,7 @@ impl Disk {
     pub fn fill(&self) -> Result<()> {
         let file = self.folder.join(BALLAST);
         let mut ballast = File::create(&file).with_context(|| format!("cannot make {}", file.display()))?;
-        // Write whole pages. Any space left over is too small to hold a file.
+        // Write whole pages until the disk is full. Any space left over is too small to hold a file.
         let page = [0; 4096];
         loop {
             match ballast.write(&page) {

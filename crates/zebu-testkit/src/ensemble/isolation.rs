@@ -15,7 +15,8 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result};
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// Environment variable that marks the processes started by [`command`]. The kernel offers no way to recognize them.
+/// Environment variable that [`command`] sets for the processes it starts. It is needed because a process cannot ask
+/// the kernel whether it was started this way.
 const MARK: &str = "ZEBU_XTASK_ISOLATED";
 
 /// Returns whether [`command`] started this process.

@@ -38,8 +38,7 @@ pub struct Place {
 
 impl Place {
     /// Returns loopback addresses and ports for `count` members. Client ports start at `first`, quorum ports at `first`
-    /// + 707 and election ports at `first` + 1707, so if `first` is 2181, these are the usual ports 2181, 2888 and
-    /// 3888.
+    /// + 707, and election ports at `first` + 1707. If `first` is 2181, this gives the usual ports 2181, 2888 and 3888.
     pub fn loopback(first: u16, count: u16) -> Vec<Self> {
         let place = |index| Self {
             address: Ipv4Addr::LOCALHOST,
@@ -72,7 +71,7 @@ impl Place {
         SocketAddr::new(IpAddr::V4(self.address), self.client_port)
     }
 
-    /// Returns the member's line in the server list.
+    /// Returns this member's `server.N=...` line for the ensemble's configuration.
     pub fn line(&self, sid: u8, is_observer: bool) -> String {
         let role = if is_observer { "observer" } else { "participant" };
         format!(
@@ -202,7 +201,7 @@ impl Member {
         SocketAddr::new(IpAddr::V4(self.place.address), self.place.quorum_port)
     }
 
-    /// Returns the member's line in the server list.
+    /// Returns this member's `server.N=...` line for the ensemble's configuration.
     pub fn line(&self, is_observer: bool) -> String {
         self.place.line(self.sid, is_observer)
     }

@@ -44,9 +44,9 @@ pub struct Setup {
     pub lines_of: BTreeMap<usize, Vec<String>>,
     /// Indexes of the observers.
     pub observers: BTreeSet<usize>,
-    /// Number of initial members, for tests that reconfigure the ensemble. If set, each member maintains its own server
-    /// list, and a later member's list starts out as the initial members plus itself. If `None`, all members use the
-    /// same fixed list.
+    /// Number of initial members, for tests that reconfigure the ensemble. If set, each member maintains its own list
+    /// of servers. A member that joins later starts with a list of the initial members plus itself. If `None`, all
+    /// members use the same fixed list.
     pub founders: Option<usize>,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
     pub java: JavaOptions,
@@ -178,7 +178,8 @@ impl Ensemble {
     /// # Errors
     /// If a different member becomes leader, or any member is not serving clients when the `within` timeout expires.
     pub fn start_led_by(&mut self, leader: usize, within: Duration) -> Result<()> {
-        // Start only as many members as `leader` needs for a quorum, so that it wins even if its JVM is slow to vote.
+        // At first, start only `leader` and just enough other members to form a quorum. No other member can then be
+        // elected, even if the JVM of `leader` is slow to start voting.
         for member in (0..leader.div_ceil(2)).chain([leader]) {
             self.member(member).start()?;
         }

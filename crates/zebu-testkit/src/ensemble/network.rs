@@ -35,12 +35,12 @@ pub struct Cut {
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients. The `Cut` affects only their connections to the one host that it names.
+    /// All clients. Only packets between the clients and the host at the other end of the `Cut` are dropped.
     Clients,
 }
 
 impl Cut {
-    /// Returns a cut that drops packets from host `from` to host `to`.
+    /// Returns a rule that drops packets from host `from` to host `to`.
     pub fn hosts(from: usize, to: usize) -> Self {
         Self {
             from: End::Host(from),
@@ -133,7 +133,8 @@ impl Network {
         );
         for (file, value) in [
             ("ip_forward", "1"),
-            // Disable reverse path filtering. Otherwise, a cut in one direction would affect the other direction too.
+            // Disable reverse path filtering. Otherwise, dropping packets in one direction would affect the other
+            // direction too.
             ("conf/all/rp_filter", "0"),
             ("conf/default/rp_filter", "0"),
         ] {

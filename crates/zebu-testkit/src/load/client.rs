@@ -26,9 +26,9 @@ pub const CONFIG: &str = "/zookeeper/config";
 pub struct Habits {
     /// Requested session timeout in milliseconds.
     pub session_ms: i32,
-    /// How long the server must keep a session alive, in milliseconds, measured from when the last answered request was
-    /// sent. 0 means that the session may expire at any time, because the server may receive nothing from the client
-    /// for a whole session timeout.
+    /// Minimum time for which the server must keep a session alive, in milliseconds. It is measured from the send time
+    /// of the last request that got a reply. 0 means that the session may expire at any time, because the server may
+    /// receive nothing from the client for a whole session timeout.
     pub lives_ms: u64,
     /// How long the client waits for a reply before giving up on the server.
     pub patience: Duration,
@@ -39,7 +39,7 @@ pub struct Habits {
     /// Maximum number of requests in flight. If it is 1, the client usually waits for each reply before it sends the
     /// next request.
     pub in_flight: u64,
-    /// Maximum number of padding bytes appended to a value.
+    /// Maximum number of padding bytes that the client appends to the node data it writes.
     pub filling: u64,
     /// Whether the client sometimes closes its connection and moves to another server.
     pub moves: bool,
@@ -51,8 +51,8 @@ pub struct Habits {
 }
 
 impl Habits {
-    /// Settings for short-timeout sessions that often move between servers or end. During a fault, some of these
-    /// sessions expire and others survive.
+    /// Returns settings for a client that has a short session timeout, often moves between servers, and often ends its
+    /// session. During a fault, some of these sessions expire and others survive.
     pub const RESTLESS: Self = Self {
         session_ms: 4000,
         lives_ms: 0,
@@ -91,8 +91,8 @@ pub struct Shared {
     pub answered: AtomicU64,
     /// Tells the clients to stop.
     pub stop: AtomicBool,
-    /// The server list version that each client last read, keyed by client id. Includes only clients that track changes
-    /// to the list.
+    /// Version of the ensemble configuration that each client last read, keyed by client id. Includes only clients that
+    /// watch the configuration for changes.
     pub lists: Mutex<BTreeMap<u32, i64>>,
 }
 
@@ -139,7 +139,7 @@ pub struct Client {
     tally: Tally,
 }
 
-/// Lost sessions and protocol violations observed by a client.
+/// The sessions that a client lost or abandoned, and the protocol violations that it observed.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     /// Number of sessions that servers reported as expired.
@@ -235,13 +235,13 @@ impl Client {
         self.servers = servers;
     }
 
-    /// Returns whether the client has a watch on the server list.
+    /// Returns whether the client has a watch on the ensemble's configuration node, which lists the servers.
     pub fn watches_list(&self) -> bool {
         self.data_watches.contains(CONFIG)
     }
 
-    /// Switches to the server list in `text`. Records a violation if that list is empty, or older than the previous one
-    /// that this client saw.
+    /// Replaces the client's server list with the one in `text`, an ensemble configuration. Records a violation if the
+    /// new list is empty, or older than the last one that this client saw.
     pub fn follow(&mut self, text: &str) {
         let address = |line: &str| {
             let (server, rest) = line.strip_prefix("server.")?.split_once('=')?;
@@ -487,7 +487,8 @@ impl Client {
         ));
     }
 
-    /// Decides whether a read should also set a watch. Only some reads do, and only if the node has no such watch yet.
+    /// Decides whether a read should also set a watch. A watch is set on a random subset of reads and on reads of the
+    /// configuration node, but never if the client already has that watch.
     fn choose_watch(&mut self, request: &Request) -> bool {
         let count = self.data_watches.len() + self.child_watches.len();
         let is_free = match request {
@@ -521,7 +522,8 @@ impl Client {
         while self.held.is_some() && Instant::now() < deadline {
             for (server, address) in self.servers.clone() {
                 if self.connection.is_none() && self.held.is_some() {
-                    // Ignore errors: the next server may accept the client.
+                    // Ignore a failed connection attempt, because the next attempt may reach a server that accepts the
+                    // client.
                     let _ = self.connect_to(server, address);
                 }
             }
@@ -533,7 +535,7 @@ impl Client {
         }
     }
 
-    /// Returns the records added since the last call.
+    /// Returns the requests and outcomes that the client has recorded since the last call.
     pub fn take_records(&mut self) -> Vec<Record> {
         std::mem::take(&mut self.records)
     }

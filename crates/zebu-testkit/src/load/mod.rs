@@ -45,8 +45,8 @@ const READER: Habits = Habits {
 const GETS_ON_WITHIN: Duration = Duration::from_secs(90);
 /// Time limit for closing all sessions.
 const CLOSE_WITHIN: Duration = Duration::from_secs(20);
-/// How long servers have, after the last request, to delete ephemeral, TTL and container nodes. The session timeout is
-/// added on top.
+/// Time limit for the servers to delete ephemeral, TTL and container nodes after the last request. The session timeout
+/// is added to this limit.
 const GONE_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
@@ -78,7 +78,7 @@ impl Progress<'_> {
             .with_context(|| format!("{requests} requests were not answered"))
     }
 
-    /// Waits until every client that tracks the server list has read `version` or a later version.
+    /// Waits until every client that watches the ensemble configuration has read version `version` or a later one.
     ///
     /// # Errors
     /// Same as [`Progress::more`].
@@ -109,7 +109,7 @@ impl Progress<'_> {
 }
 
 impl Load {
-    /// Creates the nodes that all clients need, and one client for each element of `habits`.
+    /// Creates the nodes that all clients need. Also creates one client for each set of client settings in `habits`.
     ///
     /// # Errors
     /// If the nodes cannot be created.
@@ -185,7 +185,8 @@ impl Load {
         &self.records
     }
 
-    /// Returns the records mutably, so that a suite can correct an outcome when it knows more than the client did.
+    /// Returns mutable access to the recorded requests. A test suite can use this to correct an outcome if it has
+    /// information that the client lacked.
     pub fn records_mut(&mut self) -> &mut [Record] {
         &mut self.records
     }
@@ -205,10 +206,10 @@ impl Load {
         complaints.map(violation).collect()
     }
 
-    /// Ends the run: leaves the sessions of the first `open` clients open, closes all the others, waits for the servers
-    /// to delete ephemeral, TTL and container nodes, and reads each server's entire tree. Returns the ids of the
-    /// sessions left open, plus a violation for each node that should have been deleted and each session that should
-    /// have expired.
+    /// Ends the test run. The first `open` clients keep their sessions, and all other sessions are closed. Then waits
+    /// for the servers to delete ephemeral, TTL and container nodes, and reads each server's entire tree. Returns the
+    /// ids of the sessions left open, plus a violation for each node that should have been deleted and each session
+    /// that should have expired.
     ///
     /// # Errors
     /// If a server does not reply.
@@ -373,8 +374,8 @@ fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Res
     }
 }
 
-/// Returns whether a node is childless and therefore due for deletion by the servers. A container qualifies only if it
-/// once had a child.
+/// Returns whether a TTL or container node has no children, so that the servers should delete it. A container counts
+/// only if it has had a child at some point.
 fn check_deserted(reader: &mut Client, path: &str, is_container: bool) -> Result<bool> {
     let outcomes = ask(reader, &[Request::Children(path.to_owned())])?;
     Ok(outcomes.iter().any(|outcome| match outcome {

@@ -1,4 +1,5 @@
-//! Test client behaviour: a random mix of requests that exercises every guarantee.
+//! The behaviour of a test client. It sends a random mix of requests that exercises all the ZooKeeper guarantees being
+//! checked.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -12,7 +13,7 @@ use crate::history::{Answer, NULL, Outcome, Request};
 pub const REGISTERS: [&str; 5] = ["/r/0", "/r/1", "/r/2", "/r/3", "/r/4"];
 /// Nodes that are created and deleted repeatedly.
 const CHURN: [&str; 5] = ["/d/0", "/d/1", "/d/2", "/d/3", "/d/4"];
-/// Parent of sequential nodes, which are never deleted.
+/// Parent of sequential nodes that clients create but never delete.
 const QUEUE: &str = "/q";
 /// Parent of ephemeral nodes.
 pub const EPHEMERALS: &str = "/e";
@@ -21,12 +22,14 @@ pub const EPHEMERALS: &str = "/e";
 pub const LOCK: &str = "/lock";
 /// A node that only the lock holder may write.
 pub const LOCKED: &str = "/locked";
-/// Parent of each client's own nodes. They use a mix of all create modes, and may have children themselves.
+/// Parent of the nodes that each client creates for its own use. These nodes use all the create modes, and may have
+/// children of their own.
 pub const OWN: &str = "/o";
 
 /// Users that appear in ACLs. At the start of a test run, each user's ACL is set permanently on one of the
-/// [`REGISTERS`], so servers never add to their ACL table during the run. Otherwise, Java ZooKeeper could write a
-/// snapshot that it cannot load: it writes the ACL table before the nodes, and a node may get a new ACL in between.
+/// [`REGISTERS`] nodes, so the servers never see a new ACL during the run. A new ACL could make Java ZooKeeper write a
+/// snapshot that it cannot load: it writes its table of ACLs before the nodes, so a node could refer to an ACL that is
+/// missing from the table.
 pub(crate) const USERS: [&str; 4] = ["ann:x", "bob:x", "eve:x", "tom:x"];
 
 /// Maximum number of ephemeral nodes per client.
@@ -35,7 +38,7 @@ const EPHEMERALS_MAX: usize = 3;
 const OWN_MAX: usize = 30;
 /// How many times a client polls the lock queue before giving up on the lock.
 const LOCK_LOOKS: u32 = 12;
-/// Two TTLs in milliseconds: one expires during the test run, and the other outlasts any run.
+/// Two TTLs in milliseconds. The short one expires during a test run, and the long one never does.
 const BRIEF_MS: i64 = 500;
 const LONG_MS: i64 = 3_600_000;
 
@@ -63,7 +66,8 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the session that the `ephemerals` and `litters` fields describe.
+    /// Id of the session to which the `ephemerals` and `litters` fields apply. They describe the nodes that this
+    /// session has created.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock queue.
@@ -223,7 +227,8 @@ impl Worker {
         }
     }
 
-    /// Returns a multi that sets two of the [`REGISTERS`], provided that a third one has not changed.
+    /// Returns a multi that checks the version of one of the [`REGISTERS`] nodes and sets the data of two others. Half
+    /// of the time, the check accepts any version.
     fn set_two(&mut self) -> Request {
         let first = self.client.random.below(5);
         let path = |step: u64| REGISTERS[usize::try_from((first + step) % 5).unwrap_or(0)].to_owned();
@@ -300,7 +305,8 @@ impl Worker {
         }
     }
 
-    /// Returns a multi. One time in three, the multi must fail and leave no trace. Otherwise, it usually succeeds.
+    /// Returns a multi that writes to the node at `path`. One time in three, it requires an impossible version, so it
+    /// must fail and change nothing. Otherwise, it usually succeeds.
     fn own_multi(&mut self, path: String) -> Request {
         let mut child = self.create(&path, Mode::Persistent, "");
         let fails = self.client.random.once_in(3);
@@ -339,7 +345,8 @@ impl Worker {
         self.send(&requests);
     }
 
-    /// Joins the lock queue, uses the lock if the client's turn comes soon enough, and leaves the queue.
+    /// Joins the lock queue, and performs some writes if the client acquires the lock soon enough. Then leaves the
+    /// queue.
     fn lock(&mut self) {
         self.litters = true;
         let create = self.create(LOCK, Mode::EphemeralSequential, "-");

@@ -171,8 +171,8 @@ impl State {
         })
     }
 
-    /// Returns the events that a server must send for these watches. Each watch is stored with the zxid at which it was
-    /// set.
+    /// Returns the events that a server must send for `watches`, and removes the watches that fired. `watches` maps
+    /// each watch to the zxid at which it was set.
     fn events(&self, watches: &mut BTreeMap<(String, bool), i64>) -> Vec<Event> {
         let mut events = Vec::new();
         watches.retain(|(path, is_list), since| {
@@ -207,8 +207,8 @@ struct Client {
     sent: Option<(u64, Request)>,
     lock: Option<String>,
     versions: BTreeMap<String, i32>,
-    /// Zxid at which each watch was set, keyed by path and a flag that is true for child watches and false for data
-    /// watches.
+    /// Zxid at which each watch was set. The key is the path and a flag, which is true for a child watch and false for
+    /// a data watch.
     watches: BTreeMap<(String, bool), i64>,
 }
 
@@ -217,7 +217,7 @@ struct World {
     now_ns: u64,
     sessions: i64,
     states: Vec<State>,
-    /// For each server, the number of `states` that it has applied so far.
+    /// For each simulated server, how many entries of `states` it has applied so far.
     applied: [usize; SERVERS],
     /// On average, one in `lost` replies is dropped. During a storm (a burst of losses), half of all replies are
     /// dropped. `storm` is the number of steps left in the current storm.
@@ -243,7 +243,8 @@ impl World {
         self.now_ns
     }
 
-    /// Returns whether the next reply is lost. Storms imitate real faults, which affect many clients at the same time.
+    /// Returns whether the next reply is lost. Losses sometimes come in bursts ("storms"), because real faults affect
+    /// many clients at the same time.
     fn loses(&mut self) -> bool {
         self.storm = match self.storm {
             0 if self.random.once_in(300) => 30,
@@ -553,7 +554,7 @@ pub(super) fn good(seed: u64, steps: u32) -> Vec<Record> {
 pub(super) fn lossy(seed: u64, steps: u32, lost: u64) -> Vec<Record> {
     let mut world = World::new(seed, lost);
     let mut clients: Vec<Client> = (0..=CLIENTS).map(|id| Client::new(id, &mut world)).collect();
-    // Create these nodes before replies start being dropped.
+    // Create the initial nodes with requests whose replies are never lost.
     for path in [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN, KEYS[0], KEYS[1]] {
         let value = clients[0].value();
         let create = Request::Create {
