@@ -111,7 +111,7 @@ pub struct Options {
     record: bool,
 }
 
-/// Run counts and durations, as set by the profile and the options.
+/// How often and how long each measurement runs, as set by the command-line options.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// How many times to run each workload against each server.
@@ -120,8 +120,8 @@ pub struct Plan {
     pub empty_start_pairs: u32,
     /// How many times to fill each server with a million znodes, and measure its memory use and startup time.
     pub life_pairs: u32,
-    /// Warm-up time for a new server before its first measurement, in seconds per workload. Gives the JVM time to
-    /// compile its code.
+    /// How long a newly started server runs each workload before the first measurement, in seconds. This gives the JVM
+    /// time to compile its code.
     pub first_warm_up_seconds: u32,
     /// Duration of the unmeasured warm-up at the start of each load run, in seconds.
     pub warm_up_seconds: u32,
@@ -131,8 +131,8 @@ pub struct Plan {
     pub steady_seconds: u32,
     /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
     pub failovers: u32,
-    /// Whether to read all million znodes back once after a restart, in addition to checking the reported znode count.
-    /// With a Java server, this takes half a minute.
+    /// Whether to read back every znode of the million-znode tree once after a restart, in addition to checking the
+    /// znode count that the server reports. With a Java server, this takes half a minute.
     pub read_back: bool,
 }
 
@@ -200,7 +200,7 @@ impl Seat {
     }
 }
 
-/// The two servers and everything needed to start them and put them under load.
+/// The two servers being compared, and everything needed to start them and put them under load.
 #[derive(Debug)]
 pub struct Bench {
     workspace: Workspace,

@@ -86,7 +86,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
 
 /// Waits until all servers serve clients. Returns `false` if asked to stop before that.
 fn wait(ensemble: &mut Ensemble, end: &mpsc::Receiver<()>) -> Result<bool> {
-    // Each query has its own short time limit, so Ctrl-C takes effect immediately.
+    // Poll the servers with a short timeout each time, so that Ctrl-C takes effect immediately.
     let looks = READY_WITHIN.as_millis() / LOOK_EVERY.as_millis();
     for _ in 0..looks {
         if end.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout) {
@@ -151,7 +151,7 @@ fn watch(ensemble: &mut Ensemble, end: &mpsc::Receiver<()>) -> Result<()> {
             let member = ensemble.member(index);
             if let Some(status) = member.ended()? {
                 println!("{} has ended: {status}", member.name());
-                // `kill` also removes the exited process from `member`, so its exit is reported only once.
+                // The process has already exited. `kill` clears it from `member`, so it is reported only once.
                 member.kill()?;
             }
         }

@@ -24,7 +24,7 @@ const INPUT_SECONDS_MAX: u32 = 20;
 /// Maximum size of a single allocation, in MiB. A larger allocation is reported as a finding: it means that the code
 /// trusted a length from the input.
 const ALLOCATION_MIB_MAX: u32 = 128;
-/// Memory limit of the process, in MiB. Includes headroom because the sanitizer holds on to freed memory for a while.
+/// Memory limit of a fuzzer process, in MiB. Generous, because the address sanitizer delays reusing freed memory.
 const MEMORY_MIB_MAX: u32 = 2048;
 
 /// Options of `cargo xtask fuzz`.
@@ -148,7 +148,7 @@ impl Tool {
         command.args(["fuzz", subcommand, "--fuzz-dir"]).arg(&self.fuzz);
         command.args(["--sanitizer", self.sanitizer]);
         command.arg("--target-dir").arg(&self.build);
-        // Remove `CARGO_TARGET_DIR`, which the outer cargo may have set, so that it does not affect the inner cargo.
+        // Unset `CARGO_TARGET_DIR`, so that a value inherited from `cargo xtask` does not affect `cargo fuzz`.
         command.env_remove("CARGO_TARGET_DIR").env("RUSTC_BOOTSTRAP", "1");
         command.current_dir(&self.fuzz);
         command

@@ -143,7 +143,7 @@ impl Need {
                     &["maven"]
                 }
             }
-            // Two libraries are built from source, which requires a C compiler and the Kerberos headers.
+            // Two of the Python packages are built from source, which needs a C compiler and the Kerberos headers.
             Self::Kazoo => {
                 if answers("python3", &["-c", "import venv, ensurepip"])
                     && answers("cc", &["--version"])

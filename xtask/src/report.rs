@@ -119,7 +119,7 @@ impl Progress {
         }
     }
 
-    /// Removes the spinner, then prints the buffered lines and the step's closing line.
+    /// Removes the spinner, then prints any buffered output, followed by `line`.
     pub fn finish(&self, line: &str) {
         self.bar.finish_and_clear();
         self.line(line);
@@ -180,7 +180,7 @@ pub struct StepReport {
     pub tally: Tally,
     /// How long the step took.
     pub took: Duration,
-    /// For a failed step, its reported results followed by its error. Empty if the step passed.
+    /// The result lines that a failed step printed, followed by its error message. Empty if the step passed.
     pub said: Vec<String>,
 }
 

@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs a group's steps concurrently. `before` is the number of earlier steps; `total` counts all steps.
+/// Runs the steps in `group` concurrently. `before` steps ran earlier, out of `total` steps in the whole test run.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -90,7 +90,7 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
             (step.run)(context)
         })
     };
-    // Low-priority steps get their own thread, so that they do not take up a regular step's slot.
+    // Run low-priority steps on an extra thread, so that they do not count against the limit on parallel steps.
     let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
     let parts = [(0, &group[..spare]), (spare, &group[spare..])];
     let done = side_by_side(parts.len(), &parts, |_, (first, steps)| {
@@ -99,8 +99,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Divides the selected steps into groups whose steps run concurrently. A low-priority step is grouped only with the
-/// step right after it in the full list, because later steps may need its result.
+/// Divides the selected steps into groups that run concurrently. A low-priority build step shares a group only with its
+/// direct successor in the list of all steps, because the steps after that may need the build's output.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;
@@ -196,7 +196,7 @@ pub fn reconfig(workspace: &Workspace, options: &reconfiguration::Options) -> Re
     })
 }
 
-/// Installs every Java release, builds zebu, and then runs the `run` function as a step.
+/// Installs every Java ZooKeeper release, builds zebu, and then calls `run`, reporting it as a test step.
 fn with_all_servers(
     workspace: &Workspace,
     name: &'static str,

@@ -41,7 +41,8 @@ pub struct PeerConfig {
     pub is_untrusted: bool,
 }
 
-/// An action for the driver. The driver must carry out the actions in order, and may do so immediately.
+/// An action for the driver, which is the code that calls the `Peer` and performs its I/O. The driver must carry out
+/// the actions in order, and may do so immediately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Send a notification on the election port.
@@ -66,7 +67,7 @@ pub enum Effect {
     Settle {
         /// Reason to show in the log message.
         why: &'static str,
-        /// Whether the in-memory tree differs from the data on disk and must be reloaded first.
+        /// Whether the in-memory tree differs from the data on disk, and must be reloaded before the next election.
         must_reload: bool,
     },
 }
@@ -74,8 +75,8 @@ pub enum Effect {
 /// A server's current role.
 #[derive(Debug)]
 enum Role {
-    /// Waiting for all transactions logged in the previous role to be durable and applied. Holds the in-memory history,
-    /// or `None` if the history must be read from disk.
+    /// The server is between roles, waiting until all transactions logged in the previous role are durable and applied.
+    /// Holds the recent transactions, or `None` if they must be read from disk.
     Settling(Option<RecentHistory>),
     Looking(RecentHistory),
     Leading(Leader),
@@ -89,7 +90,7 @@ pub struct Peer {
     election: Election,
     own: OwnHistory,
     role: Role,
-    /// Successor that the previous leader named during a reconfiguration.
+    /// The server that the previous leader named as the next leader during a reconfiguration.
     named: Option<Sid>,
     is_untrusted: bool,
     reads_log: bool,
@@ -100,7 +101,7 @@ pub struct Peer {
     /// Whether the oracle (an external tie-breaker, see `oraclePath`) permits this server to lead alone in an ensemble
     /// with two voters.
     may_lead_alone: bool,
-    /// Whether this server lets any other candidate with the same history win the election.
+    /// Whether this server lets another candidate win the election if both have the same transaction history.
     yields: bool,
     #[cfg(feature = "faults")]
     faults: Faults,
@@ -110,7 +111,7 @@ pub struct Peer {
 #[cfg(feature = "faults")]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// Zxid counter value at which this server hands over leadership.
+    /// This server hands over leadership when the counter (the low 32 bits of the zxid) reaches this value.
     pub counter_end: Option<u32>,
     /// Whether this server ignores epoch order: it follows leaders of past epochs and, when leading, admits followers
     /// that have accepted a later epoch.
@@ -118,11 +119,11 @@ pub struct Faults {
     /// Whether this server, as leader, sends commits to followers that are still being synchronized. Java leaders do
     /// this too.
     pub commits_early: bool,
-    /// Whether this server, when leading, may ask a learner to truncate to a transaction missing from the learner's
-    /// log. Java leaders do this.
+    /// Whether this server, as leader, may tell a learner to truncate its log back to a zxid that is not in that log.
+    /// Java leaders do this.
     pub truncates_anywhere: bool,
-    /// Whether this server, as a learner, forgets a configuration change too early, while the transaction that made the
-    /// change is still on disk and has not yet been replaced by the leader's snapshot.
+    /// Whether this server, as a learner, forgets a configuration change too early. It then forgets the change while
+    /// its transaction is still on disk, before the leader's snapshot has replaced the old data.
     pub forgets_changes: bool,
 }
 
@@ -175,8 +176,8 @@ impl Peer {
         }
     }
 
-    /// Enables reading the on-disk log for learners that need transactions no longer in memory. The driver must then
-    /// call [`Peer::next_log_read`] after every other method call.
+    /// Lets this server read its on-disk log when a learner needs transactions that are no longer in memory. The driver
+    /// must then call [`Peer::next_log_read`] after each call to any other method.
     #[must_use]
     pub fn with_log(self) -> Self {
         Self {
@@ -192,8 +193,8 @@ impl Peer {
     }
 
     /// Limits how long an elected server waits for a quorum of voters to report their accepted epochs
-    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Once the limit has passed, the server gives up as soon as one of its
-    /// supporters starts a new election. With no limit, it waits as long as a quorum is still possible.
+    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Once the limit has passed, the server gives up leadership as soon as
+    /// a server that voted for it starts a new election. With no limit, it waits as long as a quorum is still possible.
     #[must_use]
     pub fn with_epoch_wait(self, ms_max: Option<u64>) -> Self {
         Self {
@@ -247,7 +248,7 @@ impl Peer {
         }
     }
 
-    /// The observers that this server serves, if it is a learner.
+    /// Returns the component that passes transactions on to observers, or `None` if this server is not a learner.
     #[must_use]
     pub const fn as_observer_master(&self) -> Option<&ObserverMaster> {
         match &self.role {
@@ -256,7 +257,7 @@ impl Peer {
         }
     }
 
-    /// The epoch of the established leader, whether this server is that leader or follows it.
+    /// Returns the leader's epoch if this server leads or follows, and the initial synchronization has finished.
     #[must_use]
     pub fn established(&self) -> Option<Epoch> {
         match &self.role {
@@ -266,8 +267,8 @@ impl Peer {
         }
     }
 
-    /// If this server refuses to join the leader that the other servers follow, returns that leader's epoch. A server
-    /// refuses when it has transactions from a later epoch.
+    /// Returns the epoch of the leader that the other servers follow, if this server refuses to join that leader. This
+    /// server refuses if it has transactions from an epoch later than the leader's.
     #[must_use]
     pub fn older_leader(&self) -> Option<Epoch> {
         self.election.older_leader()
@@ -313,8 +314,8 @@ impl Peer {
         }
     }
 
-    /// Notifies members that are not connected to this leader, in case they have missed a configuration change. The
-    /// driver adds the configuration to each notification.
+    /// Sends election notifications to members that are not connected to this leader, in case they have missed a
+    /// configuration change. The driver adds the configuration to each notification.
     fn call_members(&mut self, now: Millis, out: &mut Effects) {
         let Role::Leading(leader) = &mut self.role else { return };
         let mut notifications = Vec::new();
@@ -347,9 +348,9 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // Saving the epoch does not by itself make this server's data trustworthy again: the leader's whole history
-        // must be stored too. That history may include transactions of the new epoch, which are logged only after the
-        // epoch is saved.
+        // A server that may have lost data is trusted again only after it has stored the leader's whole history. Saving
+        // the epoch is not enough: the history may include transactions from the new epoch, and those are logged only
+        // after the epoch is saved.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
@@ -370,18 +371,18 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change, forget that change before logging anything else. Otherwise,
-        // later transactions with higher zxids would make it look as if the change were still in the log.
+        // If the truncation removed a configuration change, forget that change before logging anything else. Once the
+        // log contains a zxid higher than the change's, the change would appear to be in the log again.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
 
-    /// Reports that the leader's tree, as of `zxid`, has replaced the tree in memory.
+    /// Reports that the leader's snapshot, taken at `zxid`, has replaced this server's in-memory tree.
     pub fn snapshot_loaded(&mut self, zxid: Zxid, now: Millis, out: &mut Effects) {
         self.learn(out, |learner, _| learner.snapshot_loaded(zxid, now));
     }
 
-    /// Reports that the leader's tree has replaced the history on disk.
+    /// Reports that the leader's snapshot has replaced this server's data on disk.
     pub fn snapshot_installed(&mut self, out: &mut Effects) {
         self.learn(out, Learner::snapshot_installed);
     }
@@ -495,8 +496,9 @@ impl Peer {
         });
     }
 
-    /// Returns the next part of the log to read for a learner, if any. Call this after every other method call, and
-    /// pass the result of the read to [`Peer::log_read`]. A slow read delays only that learner.
+    /// Returns the next range of the transaction log to read from disk for a learner, if any. Call this after each call
+    /// to any other method, and pass the result of the read to [`Peer::log_read`]. A slow read delays only that
+    /// learner.
     pub fn next_log_read(&mut self) -> Option<LogRead> {
         match &mut self.role {
             Role::Leading(leader) => leader.next_log_read(),
@@ -505,8 +507,8 @@ impl Peer {
         }
     }
 
-    /// Reports the result of a [`LogRead`]. `part` is `None` if the requested part is missing, incomplete, or too large
-    /// to be worth sending (`zookeeper.snapshotSizeFactor`). The learner then receives the whole tree.
+    /// Reports the result of a [`LogRead`]. `part` is `None` if the requested range of the log is missing, incomplete,
+    /// or too large to be worth sending (`zookeeper.snapshotSizeFactor`). The learner then receives a snapshot instead.
     pub fn log_read(&mut self, id: LearnerId, part: Option<LogPart>, now: Millis, out: &mut Effects) {
         match &self.role {
             Role::Leading(_) => self.lead(out, |leader, effects| leader.log_read(id, part, now, effects)),
@@ -524,8 +526,9 @@ impl Peer {
         self.lead(out, |leader, effects| leader.hand_over(now, effects));
     }
 
-    /// Starts a sync for a client. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed and a
-    /// quorum has confirmed that this server still leads. Only confirmations after this call count.
+    /// Starts handling a client's `sync` request. [`LeaderEffect::Synced`] is emitted once all earlier proposals are
+    /// committed and a quorum has confirmed that this server is still the leader. Confirmations from before this call
+    /// do not count.
     pub fn sync(&mut self, id: SyncId, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.sync(id, effects));
     }
@@ -545,9 +548,9 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // While the leader's snapshot is being installed, do not let the leader's older configuration replace a
-                // newer one whose transaction is still on disk. The learner reports the leader's configuration again
-                // once the snapshot is installed.
+                // The disk may still hold a configuration change that is newer than the leader's configuration. Keep
+                // that change until the leader's snapshot has replaced the data on disk. The learner then reports the
+                // leader's configuration again.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),
@@ -621,7 +624,8 @@ impl Peer {
             LeaderMessage::CommitAndActivate { zxid, leader } => Some((zxid, leader)),
             _ => None,
         };
-        // If the membership is fixed, ignore the leader's configuration and use this server's own (ZOOKEEPER-3829).
+        // If dynamic reconfiguration is disabled, ignore the leader's configuration and use this server's own
+        // (ZOOKEEPER-3829).
         let config = config.filter(|_| self.config.members.is_dynamic());
         self.learn(out, |learner, effects| learner.receive(message, config, now, effects));
         self.serve_observers(out, |observers, follower, effects| {

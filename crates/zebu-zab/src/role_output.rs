@@ -5,7 +5,8 @@ use alloc::sync::Arc;
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-/// An action for the driver, or an event that the peer must handle. `E` is the role's effect type.
+/// The output of a role: either an I/O action for the caller of the `Peer`, or an event that the `Peer` handles itself.
+/// `E` is the type of the role's actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RoleOutput<E> {
     /// An action for the driver.

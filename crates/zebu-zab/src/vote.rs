@@ -45,14 +45,14 @@ pub(crate) struct Ballot {
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender's notification has a format version above 0. Releases that send such versions update the
-    /// epoch in their vote once a leader is established.
+    /// Whether the sender's notification has a format version above 0. Servers that use such a format update the epoch
+    /// in their vote once the leader has finished its initial synchronization.
     pub(crate) is_versioned: bool,
 }
 
 impl Ballot {
-    /// Returns whether two votes name the same leader and epoch. Rounds and zxids are compared only during an election,
-    /// because members of an established ensemble may remember different values.
+    /// Returns whether two votes name the same leader and epoch. Election rounds and zxids are compared only if one of
+    /// the senders is still looking for a leader. Servers that already share a leader may remember different values.
     ///
     /// Source: `Vote.equals`.
     pub(crate) fn agrees(&self, other: &Self) -> bool {

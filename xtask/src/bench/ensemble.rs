@@ -52,7 +52,7 @@ enum Loss {
     Killed,
     /// SIGTERM.
     Stopped,
-    /// SIGSTOP, which leaves the leader's connections open.
+    /// The leader is frozen with SIGSTOP, which leaves its connections open.
     Frozen,
 }
 
@@ -78,7 +78,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
         }
     }
     for loss in [Loss::Killed, Loss::Stopped, Loss::Frozen] {
-        // Followers notice a frozen leader only after `syncLimit` ticks (ten seconds), so run fewer rounds.
+        // Repeat the frozen-leader test less often: followers need `syncLimit` ticks (ten seconds) to notice.
         let rounds = match loss {
             Loss::Frozen => bench.plan.failovers.div_ceil(4),
             Loss::Killed | Loss::Stopped => bench.plan.failovers,
@@ -293,7 +293,7 @@ fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     Ok(())
 }
 
-/// Writes batches at a steady rate. Returns the scheduled time of each batch and its latency in milliseconds.
+/// Sends batches of writes at a steady rate. Returns each batch's scheduled time and its latency in milliseconds.
 fn write_until(address: SocketAddr, is_over: &AtomicBool) -> Result<Vec<(Instant, f64)>> {
     const SESSION_MS: i32 = 20_000;
     let mut session = Session::open(address, SESSION_MS)?;
@@ -305,7 +305,7 @@ fn write_until(address: SocketAddr, is_over: &AtomicBool) -> Result<Vec<(Instant
     let mut next = Instant::now();
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(next.saturating_duration_since(Instant::now()));
-        // Measure latency from the scheduled time, because a server that stalls also delays later requests.
+        // Measure from when the batch was due, not when it was sent, because a stall also delays later batches.
         session.call_all(&batch)?;
         latencies.push((next, next.elapsed().as_secs_f64() * 1000.0));
         next += Duration::from_secs(1) / BATCHES_PER_SECOND;

@@ -13,9 +13,9 @@ use serde::Serialize;
 
 use zebu_testkit::workspace::Workspace;
 
-/// Number of writes in the disk probe. A few hundred are enough for a median and take only a fraction of a second.
+/// Number of writes used to measure disk latency. A few hundred give a good median in a fraction of a second.
 const PROBE_WRITES: usize = 200;
-/// Size in bytes of each write in the disk probe: one page.
+/// Size in bytes of each write used to measure disk latency: one page.
 const PROBE_BYTES: usize = 4096;
 
 /// The machine and software versions used for a benchmark run.

@@ -171,7 +171,7 @@ impl Generator {
     }
 
     /// Runs the workload `work` on a server. Returns the worst latency seen by an unrelated client, in milliseconds.
-    /// Measuring continues for `seconds` after the workload ends.
+    /// The measurement continues for `seconds` seconds after the workload ends.
     ///
     /// # Errors
     /// See [`Generator::load`].
@@ -182,8 +182,8 @@ impl Generator {
         Ok(all.iter().map(|waits| waits.max_ms).fold(0.0, f64::max))
     }
 
-    /// Connects mock observers to the quorum port of an idle leader whose last transaction is `zxid`. Some keep
-    /// reading; the rest stall. After `seconds`, returns how many transactions the slowest reading one has received.
+    /// Connects mock observers to an idle leader whose last transaction is `zxid`. Some keep reading, and the rest
+    /// stall. After `seconds`, returns the fewest transactions that any of the reading observers has received.
     ///
     /// # Errors
     /// When a mock observer that keeps reading loses its connection.

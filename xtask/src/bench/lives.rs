@@ -65,7 +65,7 @@ impl<'a> Life<'a> {
         })
     }
 
-    /// Measures the server at every stage, from an empty directory to the last restart with a million znodes.
+    /// Measures the server's startup time and memory use, first with no data and then with a million znodes.
     fn lead(mut self, read_back: bool) -> Result<()> {
         self.start("start to serving, empty directory")?;
         self.memory("idle")?;

@@ -18,7 +18,7 @@ pub enum Better {
     Higher,
     /// Lower values are better, as for time and memory.
     Lower,
-    /// An informational figure: it describes the measurement rather than a server's performance.
+    /// Neither higher nor lower is better: the value describes the measurement, not a server's performance.
     Neither,
 }
 
@@ -42,8 +42,8 @@ struct Row {
     metric: Metric,
     baseline: Vec<f64>,
     contender: Vec<f64>,
-    /// How many times better the contender is than the baseline, for each pair of measurements. Empty for informational
-    /// metrics.
+    /// For each pair of measurements, the factor by which the server under test beats the reference server. Empty if
+    /// neither higher nor lower values are better.
     ratios: Vec<f64>,
     /// Median of `ratios`, if there are any.
     median_ratio: Option<f64>,
@@ -116,7 +116,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// Returns the complete record as a Markdown page.
+    /// Formats the benchmark run's results, machine and settings as a Markdown page.
     pub fn markdown(&self) -> String {
         let mut text = format!(
             "# {} beside {}\n\n{}.\n\n",
@@ -183,8 +183,8 @@ impl Record {
         Ok(stem)
     }
 
-    /// Returns all rows, including the ratios between contender and baseline. Rows of the same group are kept together,
-    /// starting at the position of the group's first row.
+    /// Returns all table rows, including the ratios between the two servers. Rows of the same group are kept together,
+    /// and groups appear in the order they were first measured.
     fn rows(&self) -> Vec<Row> {
         let mut rows: Vec<Row> = self.results.rows.iter().cloned().map(Row::complete).collect();
         rows.sort_by_key(|row| {

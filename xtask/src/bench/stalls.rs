@@ -28,7 +28,7 @@ const WORK: [(&str, &str, u32); 3] = [
     ),
 ];
 const CHILDREN: u32 = 2_000_000;
-/// Session timeout. Long enough that no session expires before the last one is opened.
+/// Session timeout. Long enough that no test session expires while the others are still being opened.
 const SESSION_MS: u32 = 10_000;
 
 const READING_OBSERVERS: u16 = 20;
@@ -128,8 +128,8 @@ fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
     Ok((Memory::of(pid)?.peak_rss_mib, outcome.latency_us.p99 / 1000.0))
 }
 
-/// Starts three voters with a sync timeout longer than `seconds`, so a stalled observer is disconnected only when the
-/// leader reaches its memory limit.
+/// Starts three voting servers with a `syncLimit` longer than `seconds`. The leader therefore disconnects a stalled
+/// observer only when it reaches its memory limit, not because of a timeout.
 fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
     let mut setup = ensemble::setup(bench);
     setup.sync_limit_ticks = seconds;

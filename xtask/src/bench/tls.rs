@@ -57,7 +57,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
         let (baseline, of_baseline) = start(bench, Seat::Baseline, &folder)?;
         let (contender, of_contender) = start(bench, Seat::Contender, &folder)?;
         let targets = [of_baseline, of_contender];
-        // The key type affects only handshakes, so run the load workloads with the first key type only.
+        // The server's key type affects only handshakes, so measure throughput and latency with just one type.
         if index == 0 {
             speed::compare(bench, &generator, &targets, &WORKLOADS, results)?;
         }

@@ -22,7 +22,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Time limit for all servers to serve clients again after the last fault has ended. It covers an election, a
 /// synchronization, and the start of JVMs on a loaded machine.
 const BACK_WITHIN: Duration = Duration::from_secs(45);
-/// Number of rounds of faults between pauses. Each pause lasts until all servers serve clients again.
+/// After this many rounds of faults, the test waits until all servers are serving clients again.
 const ROUNDS_BEFORE_REST: u64 = 4;
 
 /// A fault in an ensemble.
@@ -80,7 +80,7 @@ const CHOICE: [Fault; 20] = [
     Fault::FillDisk,
 ];
 
-/// The servers of a run, with everything needed to inject faults.
+/// The fault injector: the servers of one chaos test, and the means to disrupt them.
 #[derive(Debug)]
 pub(super) struct Faults {
     ensemble: Ensemble,
@@ -229,9 +229,9 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Returns the index of the server whose disk to fill: the first zebu server starting from `target`, or `target` if
-    /// there is none. Java servers are avoided because they retry a failed write before exiting, appending it to the
-    /// partial write. Such a server may never start again ("Unreasonable length" in its own log).
+    /// Chooses the server whose disk to fill: the first zebu server from index `target` on, or `target` if there is
+    /// none. Java servers are avoided: they retry a failed write and append it to the partly written data. After that,
+    /// they may never start again (they report "Unreasonable length" when reading their transaction log).
     fn with_full_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
@@ -372,7 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // Restart servers so that the run can continue. Having to restart a zebu server counts as a violation.
+            // The ensemble did not recover. Restart servers to continue; each zebu restart counts as a violation.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();
@@ -404,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts servers that exited because of a full disk, but only after the faults had ended. Returns whether any
-    /// server was restarted.
+    /// Restarts any server whose full disk made it exit only after the faults had already been undone. Returns whether
+    /// any server was restarted.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

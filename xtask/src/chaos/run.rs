@@ -66,14 +66,14 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     };
     faults.kill_all()?;
     if passed && !options.keep {
-        // Drop the servers first. This also unmounts their disks, which are inside the folder.
+        // Drop the servers before deleting the folder, because that unmounts their disks from it.
         drop(faults);
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         return Ok(true);
     }
     for sid in 1..=programs.len() {
         let member = folder.join(sid.to_string());
-        // Copy the data, because the disks are in memory and disappear with this process.
+        // Copy each server's data, because its disk is in memory and disappears when this process exits.
         copy_folder(&member.join("data"), &member.join("data-kept"))?;
     }
     println!("seed {seed}; histories, logs and data lie in {}", folder.display());
@@ -95,8 +95,8 @@ struct Findings {
     all_zebu: bool,
 }
 
-/// Installs signal handlers that exit this process. The first process in a namespace receives only the signals it
-/// handles. When that process exits, the kernel kills the rest of the namespace.
+/// Installs signal handlers that exit this process. This is PID 1 of its namespace, so it receives only signals for
+/// which it has a handler. When it exits, the kernel kills all other processes in the namespace.
 fn end_at_signals() -> Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot listen to signals")?;
     thread::spawn(move || {
@@ -274,7 +274,7 @@ fn conclude(findings: &Findings, options: &Options, folder: &Path) -> Result<boo
     Ok(wrong.is_empty() && planted)
 }
 
-/// Prints only the first few findings of each kind, because one fault often causes many.
+/// Prints the first few violations of each kind. One fault often causes many similar violations.
 fn show(findings: &[String]) {
     let mut shown: BTreeMap<&str, usize> = BTreeMap::new();
     for text in findings {
@@ -306,7 +306,7 @@ fn planted(findings: &Findings, options: &Options) -> Result<bool> {
                 found.push(plant.name());
             }
             Ok(what) => missed.push(format!("{} ({what})", plant.name())),
-            // A short history may have no suitable place for this violation. If so, skip the violation.
+            // A short client history may offer no place to insert this kind of violation. If so, skip it.
             Err(error) if options.plant.is_none() => unplaced.push(format!("{} ({error})", plant.name())),
             Err(error) => return Err(error),
         }

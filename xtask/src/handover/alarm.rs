@@ -15,7 +15,7 @@ use std::path::Path;
 
 use super::wire;
 
-/// The last transaction in a snapshot's tree, and the last transaction covered by the snapshot's digest.
+/// How far a snapshot's tree and its digest have each progressed, as the zxid of the last transaction included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Snapshot {
     /// The last transaction in the tree. This is the root's `pzxid`, because every transaction in a
@@ -25,7 +25,7 @@ struct Snapshot {
     digest: i64,
 }
 
-/// Returns how many false digest mismatches a Java server reports each time it loads this data directory.
+/// Returns how many spurious digest mismatches a Java server reports each time it loads this data directory.
 pub(super) fn false_alarms(data: &Path) -> u64 {
     // Ignore errors, because the folder does not exist until the member has started for the first time.
     let entries = fs::read_dir(data.join("version-2")).into_iter().flatten().flatten();
@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Returns how many false mismatches a snapshot causes. `name` is the zxid in its file name, `txns` is the number
-    /// of transactions in its tree, and `digest` is the last transaction covered by its digest.
+    /// Returns how many spurious digest mismatches a snapshot causes. `name` is the zxid in its file name, `txns` is
+    /// the number of transactions in its tree, and `digest` is the last zxid covered by its digest.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {
@@ -108,7 +108,7 @@ mod tests {
         }
         let mut bytes = vec![0; 16];
         let dump = history.dump();
-        // Omit the signature, which is present only in snapshots that a leader sends.
+        // Omit the trailing signature string, which appears only in snapshots sent by a leader.
         bytes.extend_from_slice(&dump[..dump.len() - 14]);
         wire::long(&mut bytes, 0);
         wire::buffer(&mut bytes, b"/");

@@ -15,16 +15,16 @@ use crate::process::four_letter_word;
 /// Time limit for a member to apply a few transactions. This normally takes milliseconds; the limit allows for a loaded
 /// machine.
 const AGREE_WITHIN: Duration = Duration::from_secs(20);
-/// How long to wait before sending another commit to wake a member that may have missed the previous one.
+/// How long to wait before sending an extra commit to wake a server that has not applied the previous commit.
 const WAKE_AFTER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
-/// What a member has acknowledged to other servers. These promises must survive any crash.
+/// What the server under test has acknowledged to other servers. It must remember all of this after any crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
     /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
     pub(super) accepted: u32,
-    /// The epoch of the leader whose history the member claims to have.
+    /// The server's `currentEpoch`: it claims to have all transactions of that epoch's leader.
     pub(super) current: u32,
     /// The zxid up to which the member claims to have every transaction.
     pub(super) last: i64,
@@ -35,36 +35,36 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Sequences of uncommitted transactions that only the member may have. Each is paired with the number of committed
-    /// transactions that precede it.
+    /// Sequences of uncommitted transactions that may be in the log of the server under test, but in no other log. Each
+    /// is paired with the number of committed transactions that precede it.
     tails: Vec<(usize, Vec<i64>)>,
     /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
     pub(super) promise: Promise,
 }
 
-/// A position in a member's history: the number of committed transactions, then the number of uncommitted ones.
+/// A position in a server's log, given as (number of committed transactions, number of uncommitted ones).
 type Place = (usize, usize);
 
-/// Parameters for checking that a member's tree matches the leader's: the port to query, and the number of false digest
-/// mismatches to ignore.
+/// Parameters for checking that a server's tree matches the leader's: the address to query, and the number of spurious
+/// digest mismatches to ignore.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counters {
     /// The client port.
     pub(super) client: SocketAddr,
-    /// Number of false digest mismatches that the member counts each time it loads the directory ([`super::alarm`]).
+    /// Number of spurious digest mismatches that the server counts each time it loads its data ([`super::alarm`]).
     pub(super) false_alarms: u64,
     /// Whether the member might not apply a commit until the next one arrives. In Java ZooKeeper 3.8.0, the commit
     /// thread can go to sleep just after a commit is queued (ZOOKEEPER-4537).
     pub(super) overlooks_commits: bool,
 }
 
-/// What happens during one run of a member, in order.
+/// What happens to the server under test between one start and the next stop. The events occur in field order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
     /// Number of transactions committed while the member was down. They are spread over two epochs.
     pub(super) missed: u32,
-    /// Synchronization method. `None` selects the method that a real leader would use.
+    /// How the leader synchronizes the server. `None` selects the method that a real leader would use.
     pub(super) way: Option<Way>,
     /// Number of transactions that are proposed and committed after the synchronization.
     pub(super) proposals: u32,
@@ -75,7 +75,7 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
-    /// A run that checks a member's state by synchronizing it and committing two new transactions.
+    /// A short run that checks a server's data: the leader synchronizes it and commits two new transactions.
     pub(super) const PROBE: Self = Self {
         missed: 0,
         way: None,
@@ -94,7 +94,7 @@ impl Knowledge {
         self.begins.insert(epoch, self.history.last());
     }
 
-    /// Commits `count` transactions that the member misses, spread over two epochs with different leaders.
+    /// Simulates `count` commits while the server under test is down, spread over two new epochs.
     fn miss(&mut self, count: u32) {
         for part in [count.div_ceil(2), count / 2].into_iter().filter(|part| *part > 0) {
             let epoch = self.newest_epoch().max(self.promise.accepted) + 1;
@@ -167,7 +167,7 @@ impl Knowledge {
 
     /// Selects the synchronization method that a real leader would use.
     fn way(&self, place: Place) -> Way {
-        // A leader sends TRUNC only if it has no committed transactions to send after the truncation point.
+        // Send a snapshot if the server would have to both truncate its log and receive new transactions.
         if place.1 > 0 && !self.history.after(place.0).is_empty() {
             Way::Tree
         } else {
@@ -175,7 +175,7 @@ impl Knowledge {
         }
     }
 
-    /// Makes a newly started member the leader by simulating the other voters and a follower until the member serves
+    /// Simulates the other voters and a follower, so that the newly started server becomes the leader and serves
     /// clients. Returns the simulated follower's port.
     pub(super) fn follow(
         &mut self,
@@ -189,7 +189,7 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // The simulated follower has not accepted any epoch, so the new epoch is the member's own plus one.
+            // The simulated follower reported no accepted epoch, so the server chose its own accepted epoch plus 1.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -202,8 +202,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Plays the leader for one run of a newly started member, and checks the member's state. While waiting, polls the
-    /// `look` callback, which must return an error if the member has exited.
+    /// Acts as the leader for one run of a newly started server, and checks the server's state. While waiting, calls
+    /// `look` repeatedly; it must return an error if the server has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,
@@ -224,7 +224,7 @@ impl Knowledge {
         for _ in 0..stretch.proposals {
             link.commit_next(&mut self.history)?;
         }
-        // Java ZooKeeper reloads the data directory after a truncation, so it counts the false mismatches twice.
+        // Java ZooKeeper reloads its data after a truncation, so it counts each spurious digest mismatch twice.
         let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
         let counters = Counters {
             false_alarms: counters.false_alarms * loads,
@@ -246,8 +246,8 @@ impl Knowledge {
         Ok(())
     }
 
-    /// Waits until the member has applied all transactions, and compares the trees by digest. If the member's tree is
-    /// wrong, the member counts a mismatch for each transaction.
+    /// Waits until the server has applied all transactions, then checks its digest mismatch count. If its tree differs
+    /// from the leader's, the server counts one mismatch per transaction.
     ///
     /// If `waker` is given, commits extra transactions over that connection until the member has caught up.
     fn agree(
@@ -292,8 +292,8 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Copies the uncommitted transactions of earlier runs from `before`, because the member may still have them after
-    /// a crash.
+    /// Adds the uncommitted transactions that `before` knows from earlier runs, because the server's log may still
+    /// contain them after a crash.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }

@@ -123,7 +123,7 @@ enum Content {
     },
 }
 
-/// A model of a folder as changed by one process's system calls. Tracks both synced and unsynced state.
+/// A model of a data folder, updated by replaying a process's system calls. Tracks what is and is not fsynced.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     root: PathBuf,
@@ -133,7 +133,7 @@ pub(super) struct Disk {
 const ROOT: Inode = 0;
 
 impl Disk {
-    /// Reads the current contents of a folder, all of which count as synced.
+    /// Builds the model from the current contents of the folder `root`, treating everything as already fsynced.
     pub(super) fn read(root: &Path) -> Result<Self> {
         let image = Image::read(root)?;
         let mut disk = Self {
@@ -161,7 +161,7 @@ impl Disk {
         self.inodes.len() - 1
     }
 
-    /// Returns the path components from the root to `path`, or `None` if `path` is outside the folder.
+    /// Splits `path` into components relative to the data folder. Returns `None` if it is outside that folder.
     fn names(&self, path: &Path) -> Option<Vec<String>> {
         let below = path.strip_prefix(&self.root).ok()?;
         let names = below.components().filter_map(|component| match component {
@@ -171,7 +171,7 @@ impl Disk {
         Some(names.collect())
     }
 
-    /// Finds the file or folder at `path`. Returns `None` if there is none, or if `path` is outside the folder.
+    /// Finds the file or folder at `path`. Returns `None` if it does not exist or is outside the data folder.
     pub(super) fn find(&self, path: &Path) -> Option<Inode> {
         let mut at = ROOT;
         for name in self.names(path)? {
@@ -183,7 +183,7 @@ impl Disk {
         Some(at)
     }
 
-    /// Returns whether `path` is the folder itself or inside it.
+    /// Returns whether `path` is the data folder or lies inside it.
     pub(super) fn is_inside(&self, path: &Path) -> bool {
         path.starts_with(&self.root)
     }
@@ -199,7 +199,7 @@ impl Disk {
     }
 
     /// Returns the entries of the parent folder of `path`, and the last component of `path`. Returns `None` if `path`
-    /// is outside the folder.
+    /// is outside the data folder.
     fn entries(&mut self, path: &Path) -> Result<Option<(&mut BTreeMap<String, Inode>, String)>> {
         let Some(mut names) = self.names(path) else {
             return Ok(None);
@@ -222,7 +222,7 @@ impl Disk {
         Ok(Some(self.add(content)))
     }
 
-    /// Creates an empty file. Returns `None` if `path` is outside the folder.
+    /// Creates an empty file. Returns `None` if `path` is outside the data folder.
     pub(super) fn create(&mut self, path: &Path) -> Result<Option<Inode>> {
         let empty = Arc::new(Vec::new());
         self.link(
@@ -238,7 +238,7 @@ impl Disk {
         self.link(path, Content::folder())
     }
 
-    /// Removes the entry `path` from its parent folder. Returns `false` if `path` is outside the recorded folder.
+    /// Removes the file or folder at `path`. Returns `false` if `path` is outside the data folder.
     pub(super) fn remove(&mut self, path: &Path) -> Result<bool> {
         let Some((entries, name)) = self.entries(path)? else {
             return Ok(false);
@@ -249,7 +249,7 @@ impl Disk {
         Ok(true)
     }
 
-    /// Renames a file. Returns `false` if both names are outside the recorded folder.
+    /// Renames a file. Returns `false` if both paths are outside the data folder.
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> Result<bool> {
         if self.names(from).is_none() && self.names(to).is_none() {
             return Ok(false);
@@ -298,7 +298,7 @@ impl Disk {
         }
     }
 
-    /// Returns the files that remain after a crash at this point.
+    /// Returns the files that would remain if a crash of the kind `loss` happened now.
     pub(super) fn after(&self, loss: Loss) -> Image {
         let mut image = Image::default();
         self.collect(ROOT, Path::new(""), loss, &mut image);

@@ -24,7 +24,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects as soon as the member listens for followers. Polls `look`, which must fail if the member has exited.
+    /// Connects once the server listens for followers. `look` is called meanwhile and fails if the server exited.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {
@@ -45,7 +45,7 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Accepts the member's new epoch. Claims to have the same history as the member, as given in `vote`.
+    /// Accepts the leader's new epoch, and claims to already have the leader's last transaction, taken from `vote`.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);
@@ -58,8 +58,8 @@ impl Follower {
         Ok(epoch)
     }
 
-    /// Acknowledges the member's history without receiving it, because the follower claims to have it already. Then
-    /// waits until the member leads.
+    /// Completes the synchronization. The leader sends no transactions, because this follower has claimed to have them
+    /// all. Then waits until the leader is ready to serve clients.
     pub(super) fn synchronize(&mut self) -> Result<()> {
         self.expect(wire::DIFF)?;
         let begin = self.expect(wire::NEWLEADER)?.zxid;

@@ -18,8 +18,8 @@ const DIGEST_VERSION: i32 = 2;
 const SESSION: i64 = 0x0100_0000_0000_0001;
 /// The key for the open ACL in a snapshot. The open ACL gives everyone all permissions.
 const OPEN_ACL: i64 = -1;
-/// How many times the zxid is repeated in a node's data. This makes a transaction longer than a disk sector, so that it
-/// can be partially written.
+/// Each node's data consists of its zxid, repeated this many times. This makes a transaction longer than a disk sector,
+/// so that a crash can leave it partially written.
 const DATA_REPEATS: usize = 70;
 /// Timestamp used for every transaction. Servers accept any value.
 const TIME_MS: i64 = 1_700_000_000_000;
@@ -139,8 +139,8 @@ fn open_acl(bytes: &mut Vec<u8>) {
     wire::buffer(bytes, b"anyone");
 }
 
-/// Returns the sum of the digests of the root and `/zookeeper` after `creates` transactions, the last of which is
-/// `last`.
+/// Returns the sum of the digests of the root and `/zookeeper`. `creates` is the number of transactions applied so far,
+/// and `last` is the zxid of the last one.
 fn digest_of_built_in(creates: i32, last: i64) -> u64 {
     let digest = |path| Node::built_in(path, creates, last).digest();
     digest("").wrapping_add(digest("/zookeeper"))

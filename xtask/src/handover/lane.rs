@@ -24,7 +24,7 @@ use crate::server::Product;
 /// Fault kind reported when a server fails to start.
 const REFUSED: &str = "refused";
 
-/// How many times to restart a failed server on the same files.
+/// How many times to restart a failed server on the same files, to see whether the failure is reproducible.
 const REPETITIONS: usize = 3;
 
 pub(super) struct Lane<'a> {
@@ -35,13 +35,13 @@ pub(super) struct Lane<'a> {
     homes: usize,
 }
 
-/// A crash in a scenario, and the state that the member is expected to have at that point.
+/// One simulated crash to check, and the state that a server must have when it starts after that crash.
 struct Case<'a> {
     scenario: &'static Scenario,
     product: Product,
     crash: &'a Crash,
     knowledge: Knowledge,
-    /// Results of starting each Java release on the directory, without zebu. `None` until a fault occurs.
+    /// How each Java release fares on the crash's data directory. Computed only once a fault has occurred.
     java: Option<JavaAlone>,
 }
 
@@ -68,7 +68,7 @@ impl JavaAlone {
     }
 }
 
-/// Combined results of starting servers after each crash of one recorded run.
+/// Combined results of the checks for all simulated crashes of one traced server run.
 #[derive(Default)]
 struct Verdict {
     tally: Tally,
@@ -81,8 +81,8 @@ struct Verdict {
 }
 
 impl<'a> Lane<'a> {
-    /// Creates a worker. `classes` is the folder from [`super::member::compile`]; all other files are written to
-    /// `folder`.
+    /// Creates a worker. `classes` holds the Java classes built by [`super::member::compile`]. The worker writes all
+    /// its files to `folder`.
     pub(super) fn new(context: &'a Context, classes: &'a Path, folder: &'a Path) -> Self {
         Self {
             context,
@@ -99,7 +99,7 @@ impl<'a> Lane<'a> {
         }
     }
 
-    /// Records a scenario and checks the data directory left by each possible crash.
+    /// Runs a scenario under `strace`, then checks the data directory that each possible crash would leave.
     pub(super) fn judge(&mut self, plan: &Plan, scenario: &'static Scenario, product: Product) -> Tally {
         let name = format!("{} {}", product.name(), scenario.name);
         self.context.say(&format!("{name}: it {}", scenario.what));
@@ -144,7 +144,7 @@ impl<'a> Lane<'a> {
         verdict.tally
     }
 
-    /// Records a scenario. Returns every crash that could have interrupted it, and the expected state at its end.
+    /// Runs a scenario under `strace`. Returns all possible crashes, and the server's expected final state.
     fn recorded(&mut self, scenario: &Scenario, product: Product) -> Result<(Vec<Crash>, Knowledge)> {
         let home = self.home();
         let mut knowledge = Knowledge::default();
@@ -157,7 +157,7 @@ impl<'a> Lane<'a> {
         Ok((crashes, knowledge))
     }
 
-    /// Starts each server in `order`, in turn, on the data directory left by the crash.
+    /// Starts the servers in `order` one after the other on the data directory left by the crash.
     fn hand_on(&mut self, case: &mut Case<'_>, order: &[Product], verdict: &mut Verdict) {
         let mut knowledge = case.knowledge.clone();
         let mut image = case.crash.image.clone();
@@ -209,7 +209,7 @@ impl<'a> Lane<'a> {
         alone
     }
 
-    /// Reports a fault. Returns whether it is the first of its kind.
+    /// Reports a fault. Returns whether this is the first time that this kind of fault is reported.
     fn report(
         &self,
         case: &Case<'_>,
@@ -246,8 +246,8 @@ impl<'a> Lane<'a> {
         is_new
     }
 
-    /// Restarts a failed server several times on the same files, to see whether the failure is reproducible. Keeps the
-    /// files.
+    /// Restarts a failed server several times on the same files, to see whether the failure is reproducible. Saves a
+    /// copy of the files for inspection.
     fn repeat(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &Knowledge) {
         let mut fails = |_: &usize| self.live(lines, product, image, &mut knowledge.clone()).is_err();
         let failed = (0..REPETITIONS).filter(|at| fails(at)).count();
@@ -287,13 +287,13 @@ impl<'a> Lane<'a> {
         let counters = counters(product, home, &servers);
         let mut member = self.hosts.start(product, home, &servers, lines)?;
         let outcome = knowledge.lead(&leader, &servers.lines, stretch, counters, || member.look());
-        // Disconnect the leader first. Otherwise, the member would wait for replies before it stops.
+        // Drop the simulated leader first. Otherwise, the server would wait for its replies before stopping.
         drop(leader);
         let ended = member.end();
         outcome.and(ended)
     }
 
-    /// Records one run of a member, and returns all crashes that could have interrupted it.
+    /// Runs a server once under `strace`, and returns all crashes that could have interrupted the run.
     pub(super) fn record(
         &self,
         lines: &[&str],
@@ -347,7 +347,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns the parameters for checking a member's tree once the member has started on the directory in `home`.
+/// Returns the address to query and the number of spurious digest mismatches to expect for the data in `home`.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,

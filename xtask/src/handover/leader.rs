@@ -39,7 +39,7 @@ pub(super) struct Claim {
     pub(super) vote: Option<Vote>,
     /// The highest epoch that the member has accepted.
     pub(super) accepted: u32,
-    /// The epoch of the member's history, as reported after it accepted the new leader's epoch.
+    /// The `currentEpoch` that the server reports when it accepts the new leader's epoch.
     pub(super) current: u32,
     /// The member's last transaction.
     pub(super) last: i64,
@@ -145,8 +145,8 @@ impl Link {
         self.epoch
     }
 
-    /// Synchronizes the member to `history`. The member already has the first `common` transactions. If `has_more` is
-    /// set, it also has diverging transactions after those.
+    /// Synchronizes the server with `history`. The server already has the first `common` transactions. If `has_more` is
+    /// set, they are followed in its log by transactions that are not in `history`.
     pub(super) fn synchronize(&mut self, history: &History, way: Way, common: usize, has_more: bool) -> Result<()> {
         let mut first = common;
         match way {

@@ -25,7 +25,7 @@ use crate::zebu;
 /// every stopped member; 2,000 members filled a 192 MiB heap.
 const MEMBERS_MAX: usize = 500;
 
-/// Time limit for a member to close its sockets and files. Generous even on a loaded machine.
+/// Time limit for a stopping server to close its sockets and files. This is ample even on a loaded machine.
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 
 /// Status lines printed by `Host.java`.
@@ -191,7 +191,7 @@ impl Host {
         let (send, said) = mpsc::channel();
         thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
-            // Ignore other output, such as the names of old files that the server deletes.
+            // Forward only "refused" and "stopped" lines. The server prints others, such as deleted file names.
             for line in lines.filter(|line| line.starts_with(REFUSED) || line == STOPPED) {
                 if send.send(line).is_err() {
                     return;
@@ -289,7 +289,7 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// Starts a member on the data directory in `home`. `home` must already be configured.
+    /// Starts a server under `strace` on the data directory in `home`, which must already contain a `zoo.cfg`.
     pub(super) fn start(context: &Context, product: Product, home: &Home) -> Result<Self> {
         let workspace = context.workspace();
         let mut command = match product {

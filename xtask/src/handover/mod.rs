@@ -50,7 +50,7 @@ use lane::Lane;
 use record::Crash;
 use scenarios::{SCENARIOS, Scenario};
 
-/// Number of scenarios or random walks that run in parallel.
+/// Number of tests (fixed scenarios or random crash sequences) that run in parallel.
 const LANES: usize = 2;
 
 const PRODUCTS: [Product; 4] = [
@@ -107,12 +107,12 @@ struct Plan {
     seed: u64,
 }
 
-/// Selects the servers that start on the directory after a crash.
+/// Selects which servers are started, one after the other, on the data directory left by a crash.
 #[derive(Clone, Debug)]
 enum Then {
     /// All possible server sequences of the given length.
     Every(usize),
-    /// Zebu and one random server. After a zebu crash, a random Java server starts first; otherwise zebu starts first.
+    /// Zebu and one random server. Zebu starts first, unless zebu crashed; then a random Java release does.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),
@@ -140,7 +140,7 @@ impl Then {
 }
 
 impl Plan {
-    /// Returns the selected crashes, in their original order.
+    /// Returns the crashes to check, as selected by the command-line options, in their original order.
     fn choose(&self, crashes: &[Crash], random: &mut Random) -> Vec<Crash> {
         let wanted = |crash: &&Crash| self.call.is_none_or(|call| crash.call == call);
         let mut chosen: Vec<Crash> = crashes.iter().filter(wanted).cloned().collect();

@@ -36,9 +36,9 @@ pub(super) struct Before {
 pub(super) struct Leadership {
     /// The connection's remote port.
     pub(super) port: u16,
-    /// What the member has acknowledged by the end of the run.
+    /// What the server under test has acknowledged by the end of the traced run.
     pub(super) promise: Promise,
-    /// The last transaction before the new epoch. By acknowledging the epoch, a member confirms that it has all
+    /// The last transaction before the new epoch. By acknowledging `NEWLEADER`, a server confirms that it has all
     /// transactions up to this one.
     pub(super) begin: i64,
 }
@@ -87,8 +87,8 @@ pub(super) fn crashes(
         let images = losses.iter().map(|loss| (loss, player.before.disk.after(*loss)));
         for (loss, image) in images.chain(half.map(|image| (&Loss::HalfWritten, image))) {
             let promise = player.before.promise;
-            // If several crashes leave the same directory, keep only the last one, because the member has acknowledged
-            // the most by then.
+            // If several crashes leave the same directory, keep only the last one. It is the strictest test, because
+            // more data has been acknowledged by then and must survive.
             if let Some(earlier) = crashes.iter().rposition(|crash| crash.image == image) {
                 crashes.remove(earlier);
             }
@@ -102,8 +102,8 @@ pub(super) fn crashes(
         }
     };
     for call in trace::calls(output)? {
-        // By the time of this call, the member has sent all earlier packets. A crash here must not lose the data they
-        // acknowledge.
+        // All packets traced before this call have already been sent, so a crash at this call must not lose any data
+        // that those packets acknowledged.
         let touched = player.touches(&call)?;
         if let Some(what) = &touched {
             number += 1;
@@ -313,8 +313,8 @@ impl Player<'_> {
                 promise.current = epoch;
                 promise.last = promise.last.max(begin);
             }
-            // The member sends these messages as leader. They too must hold after a crash, because followers rely on
-            // them.
+            // The server sends these packets when it is the leader. Followers rely on the epochs in them, so the server
+            // must remember those epochs after a crash.
             wire::LEADERINFO => promise.accepted = epoch,
             wire::UPTODATE => promise.current = epoch,
             wire::ACK => promise.last = promise.last.max(packet.zxid),

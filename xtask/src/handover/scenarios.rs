@@ -3,7 +3,7 @@
 use super::course::Stretch;
 use super::leader::Way;
 
-/// A run that ends in a crash, together with the runs leading up to it.
+/// A server run in which crashes are simulated, together with the earlier runs that prepare its data directory.
 #[derive(Debug)]
 pub(super) struct Scenario {
     /// Name used on the command line.

@@ -15,8 +15,8 @@ use anyhow::{Context as _, Result, ensure};
 const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,truncate,ftruncate,fallocate,fsync,fdatasync,\
     rename,renameat,renameat2,link,linkat,symlink,symlinkat,unlink,unlinkat,rmdir,mkdir,mkdirat,\
     connect,accept,accept4,close,fcntl,sendto,sendmsg,copy_file_range,sendfile";
-/// Maximum number of bytes to record per string. The tests store so little data that a server's longest write is the
-/// block of zeros that preallocates a new log.
+/// Maximum number of bytes that `strace` records per string. This covers a server's longest write in these tests, which
+/// is the block of zeros that preallocates a new log file.
 const STRING_BYTES_MAX: usize = 1 << 20;
 
 /// Runs `command` under `strace`. The server, not `strace`, is the direct child of this program.
@@ -89,7 +89,7 @@ impl Call {
         bytes
     }
 
-    /// Returns the TCP port of the address in the arguments.
+    /// Returns the TCP port of the socket address in the call's arguments, if there is one.
     pub(super) fn port(&self) -> Option<u16> {
         let (_, rest) = self.arguments.split_once("htons(")?;
         rest.split(')').next()?.parse().ok()

@@ -146,8 +146,8 @@ impl Shared {
                 let mut vote = self.vote.lock().unwrap_or_else(PoisonError::into_inner);
                 vote.get_or_insert(Vote { epoch, zxid });
             }
-            // While there is no leader, a simulated voter copies the member's vote. Once there is a leader, the zxid
-            // and epoch in a vote do not matter, but both simulated voters must name the same leader.
+            // During an election, a simulated voter echoes the vote it received. Once there is a leader, the zxid and
+            // epoch in a vote do not matter, but both simulated voters must name the same leader.
             let answer = if state == LOOKING {
                 [leader, zxid, round, epoch]
             } else {

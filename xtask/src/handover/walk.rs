@@ -32,8 +32,8 @@ const LINES: [&[&str]; 2] = [
     ],
 ];
 
-/// Starts randomly chosen servers on one directory, one after the other, and crashes each. `seed` determines the
-/// choices. A start counts as a check only if the starting server or the last one to crash is zebu.
+/// Starts randomly chosen servers on one data directory, one after the other, and crashes each. `seed` determines the
+/// choices. A start counts as a check only if zebu is starting or was the last server to crash.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -58,7 +58,7 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                     product.name(),
                     image.listing()
                 ));
-                // If this run changed nothing, the files still count as left by the server that crashed before.
+                // If this server changed nothing, any damage is still blamed on the server that crashed before it.
                 if image != found || knowledge.promise != promise {
                     crashed = Some(product);
                 }
@@ -100,8 +100,8 @@ fn any_stretch(random: &mut Random) -> Stretch {
     }
 }
 
-/// Runs one server until a crash. Replaces `image` with the directory that the crash leaves. Returns a description of
-/// the crash.
+/// Runs one server and simulates a crash. Replaces `image` with the data directory that the crash leaves. Returns a
+/// description of the crash.
 fn live(
     lane: &mut Lane<'_>,
     lines: &[&str],

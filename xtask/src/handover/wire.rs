@@ -4,7 +4,7 @@
 
 use std::io::{self, Read};
 
-/// Maximum buffer length. A member with no active clients never sends packets this large.
+/// Maximum length of a packet's data. The test server has no active clients, so its packets are always smaller.
 const DATA_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const PROPOSAL: i32 = 2;

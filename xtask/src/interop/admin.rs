@@ -172,11 +172,11 @@ fn ensemble_of(context: &Context, product: Product, folder: &Path) -> Result<Vec
     Ok(answers)
 }
 
-/// Tick length and sync limit of the ensemble that [`probes`] starts.
+/// The `tickTime` and `syncLimit` of the ensemble in which [`probes`] tests the health endpoints.
 const TICK_MS: u32 = 500;
 const SYNC_LIMIT_TICKS: u32 = 4;
 
-/// Kills or pauses two of three members, and checks how soon the survivor's `/readyz` reports "not ready". The survivor
+/// Kills or pauses two of three servers, and checks how soon `/readyz` on the third reports "not ready". That server
 /// must become ready again once the others return. Its `/livez` must succeed throughout.
 fn probes(context: &Context) -> Result<Tally> {
     let folder = tempfile::tempdir()?;
@@ -376,7 +376,7 @@ fn describe_json(path: &str, value: &Value, lines: &mut Answer) {
     lines.insert(format!("{path} {kind}"));
 }
 
-/// Returns the keys in the response to a four-letter word.
+/// Returns the field names in a server's response to a four-letter command, such as `mntr`.
 fn keys_of_word(word: &str, answer: &str) -> Answer {
     let key = |line: &str| -> String {
         let end = match word {

@@ -213,7 +213,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
 /// A function that damages a server's log and returns a description of how the damage was detected.
 type Plant = fn(Life) -> Result<String>;
 
-/// Verifies that lost data is detected: damages zebu's log and expects an error.
+/// Verifies that the test would notice lost data, by damaging zebu's transaction log and expecting an error.
 fn planted_faults(context: &Context, seed: u64) -> Tally {
     let setup = &SETUPS[0];
     let faults: [(&str, Plant); 2] = [

@@ -141,8 +141,8 @@ const CHAINS: &[Chain] = &[
 /// Name prefix for files that zebu has not finished writing.
 const UNFINISHED: &str = "zebu-tmp.";
 
-/// Number of data directories tested in parallel. JVMs spend half of their startup waiting for the disk, so a second
-/// directory fills the idle time.
+/// Number of data directories tested in parallel. A JVM spends half of its startup time waiting for the disk, so a
+/// second test can use the CPU meanwhile.
 const LANES: usize = 2;
 
 /// Runs the suite as a step of `cargo xtask test`. Each comparison is one check.
@@ -376,7 +376,7 @@ fn hop(
 
 /// Waits until about half of the writes are acknowledged, and then kills the server.
 fn kill_in_the_middle(server: &mut Server, acknowledged: &AtomicU64) -> Result<()> {
-    /// About half the number of writes that the concurrent clients send.
+    /// Kill the server after this many acknowledged writes, which is about half of what the clients send.
     const ENOUGH: u64 = 450;
     let deadline = Instant::now() + Duration::from_secs(30);
     while acknowledged.load(Ordering::Acquire) < ENOUGH {
@@ -401,8 +401,8 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that may be incomplete: the newest log after a kill, and a Java server's newest log and
-        // snapshots, which it does not finish even on SIGTERM. Zebu's incomplete snapshots have a temporary name.
+        // Ignore files that may be incomplete. After a kill, that is the newest log. A Java server may also leave its
+        // newest log and snapshots unfinished on SIGTERM. Zebu's unfinished snapshots have a temporary name.
         let is_abrupt = hop.end != Stop || hop.product != Z;
         let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));
@@ -423,7 +423,7 @@ fn first_zxid(name: &str) -> u64 {
     u64::from_str_radix(number, 16).unwrap_or(0)
 }
 
-/// Describes a session that is missing or that should no longer exist. Returns `None` if there is none.
+/// Returns an error message if the dump `left` lacks an open session or still contains one that has ended.
 fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
     let found = left.sessions()?;
     for (id, timeout_ms) in &hop.alive {

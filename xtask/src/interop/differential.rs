@@ -26,14 +26,14 @@ use zebu_testkit::server::Product;
 use differences::{Difference, Differences};
 use drivers::Driver;
 
-/// The server to compare against the reference servers.
+/// The server under test, whose replies are compared with those of the Java servers.
 const SUBJECT: Product = Product::Zebu;
-/// The servers whose replies are considered correct, unless the list of differences says otherwise.
+/// The Java releases whose replies are considered correct, unless `interop/differences.toml` says otherwise.
 const REFERENCES: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Debian38];
 /// Maximum number of lines to print per scenario. The files in the log folder contain all differences.
 const LINES_SHOWN_MAX: usize = 12;
 
-/// Each scenario's output lines, keyed by driver and scenario name.
+/// The output lines of each test scenario, keyed by the names of the client program and the scenario.
 type Answers = BTreeMap<(String, String), Vec<String>>;
 
 /// Builds the drivers, runs them against all products, and compares the output, as a step of `cargo xtask test`.
@@ -68,7 +68,7 @@ pub fn run(context: &Context) -> Result<Tally> {
 fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -> Result<Answers> {
     let folder = folder.join(product.name());
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    // Each driver has its own servers. Run only two drivers at once, so that CPU load does not delay events.
+    // Each client program gets its own servers. Run only two at once, so that CPU load does not delay events.
     let answers = side_by_side(2, drivers, |_, driver| {
         let mut answers = Answers::new();
         for profile in driver.profiles() {
@@ -99,7 +99,7 @@ fn scenarios(text: &str) -> Vec<(String, Vec<String>)> {
     parts
 }
 
-/// Compares the output scenario by scenario. Each scenario is one check.
+/// Compares zebu's output with a Java server's output. Each test scenario counts as one check.
 fn judge(
     context: &Context,
     version: JavaVersion,
@@ -124,7 +124,7 @@ fn judge(
         for difference in &found {
             report.push_str(&format!("{driver} {scenario}: {difference}\n"));
         }
-        // Fail if the scenario fails on the reference server, because the comparison would be meaningless.
+        // A scenario that fails on the Java server counts as failed, because there is nothing to compare with.
         let broken = theirs.is_empty() || theirs.iter().any(|line| line.starts_with("!!"));
         if broken {
             context.announce(&format!("{driver} {scenario}: broken on Java {}", version.number()));

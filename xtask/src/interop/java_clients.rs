@@ -31,7 +31,7 @@ const WORKERS_JAVA: usize = 5;
 /// Time limit for the suite. Tests that have not run by then do not count as passed.
 const SUITE_WITHIN: Duration = Duration::from_secs(900);
 
-/// The test classes. Jobs are started from the end of the list, where the slowest classes are.
+/// The test classes to run. They are started in reverse order, so the slowest ones are listed last.
 const CLASSES: [&str; 61] = [
     "org.apache.zookeeper.test.ACLRootTest",
     "org.apache.zookeeper.test.AsyncOpsTest",
@@ -96,7 +96,7 @@ const CLASSES: [&str; 61] = [
     "org.apache.zookeeper.test.ReconfigTest",
 ];
 
-/// Slow tests. Each gets its own job, so it can run in parallel with the rest of its class.
+/// Slow tests. Each runs in its own JVM, so that it can run in parallel with the other tests of its class.
 const LONG: [&str; 22] = [
     "TestFrameworkEdges.testReconnectAfterLoss",
     "TestFrameworkEdges.testProtectionWithKilledSession",
@@ -279,7 +279,7 @@ fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Resu
     })
 }
 
-/// Returns the system properties that configure how the substitute classes start a server; see `Server.java`.
+/// Returns the system properties that tell `Server.java` how to start a server process for the tests.
 fn properties(workspace: &Workspace, product: Product, logs: &Path) -> Result<Vec<OsString>> {
     let command = match product {
         Product::Zebu => zebu::serve_command(workspace, &[])?,

@@ -30,8 +30,8 @@ const MEASURE: Product = Product::Java(JavaVersion::Debian38);
 /// Number of test files that run in parallel, each with its own server. This can exceed the number of cores, because
 /// the tests spend most of their time waiting.
 const WORKERS: usize = 3;
-/// Number of ports per server in the harness: client, election, quorum, admin and secure. Consecutive servers' ports
-/// are offset by `PORTS_APART`.
+/// Number of ports that kazoo's test harness assigns to each server: client, election, quorum, admin and TLS. Each
+/// server's ports start `PORTS_APART` above the previous server's.
 const PORTS: u16 = 5;
 const PORTS_APART: u16 = 10;
 /// Time limit for one test, in seconds. The slowest one takes about 30 seconds on the Java server.
@@ -78,7 +78,7 @@ impl Setup {
         }
     }
 
-    /// Returns the suffix that this setup adds to file names, such as `-ensemble`.
+    /// Returns the file name suffix for this setup: `-ensemble` for an ensemble, or nothing for a single server.
     const fn suffix(self) -> &'static str {
         match self {
             Self::Alone => "",
@@ -194,7 +194,7 @@ fn run_suite(context: &Context, product: Product, setup: Setup, files: &Files) -
     suite::run_jobs(jobs, workers, |job| stage.run(context, job))
 }
 
-/// Returns one job per test file. The last job is started first.
+/// Returns one pytest job per test file. The jobs are started in reverse order.
 fn all_jobs(tests: &Path) -> Result<Vec<Job>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(tests).with_context(|| format!("no tests in {}", tests.display()))? {
@@ -263,7 +263,7 @@ impl Stage {
         let logs = workspace.logs().join(setup.name()).join(product.name());
         fs::create_dir_all(&logs).with_context(|| format!("cannot make {}", logs.display()))?;
         let version = match product {
-            // Present zebu to the harness as Java 3.8.0, the release used to record the baseline.
+            // Tell kazoo's harness that zebu is ZooKeeper 3.8.0, the release that the expected results came from.
             Product::Zebu => JavaVersion::Debian38,
             Product::Java(version) => version,
         };
@@ -360,7 +360,7 @@ impl Stage {
 
     /// Kills any servers under `folder` that the test harness left running.
     fn end_servers(&self, folder: &Path) {
-        // Append a path separator, so that `test_lock` does not match `test_lock_more`.
+        // Append a path separator, so that the folder `test_lock` does not also match `test_lock_more`.
         let folder = format!("{}/", folder.display());
         let Ok(entries) = fs::read_dir(self.dir.path().join("pids")) else {
             return;
@@ -394,7 +394,7 @@ fn start_kdc(folder: &Path) -> Result<Kdc> {
     Ok(kdc)
 }
 
-/// Returns the path to the skip list. Each entry in the list is a test name prefix.
+/// Returns the path of the file that lists the tests to skip. Each entry is a prefix of a test name.
 fn set_aside_file(source: &Path, setup: Setup) -> PathBuf {
     source.join(format!("set-aside{}.txt", setup.suffix()))
 }
@@ -405,14 +405,14 @@ fn expected_file(workspace: &Workspace, setup: Setup) -> PathBuf {
         .join(format!("passes-on-{}{}.txt", MEASURE.name(), setup.suffix()))
 }
 
-/// Returns the caller's `PATH`, prefixed with the folder that holds the stand-in for the `java` command.
+/// Returns this process's `PATH`, prefixed with the folder that holds the suite's replacement `java` command.
 fn path_with(source: &Path) -> Result<OsString> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let folders = std::iter::once(source.to_path_buf()).chain(std::env::split_paths(&path));
     std::env::join_paths(folders).context("a folder of the search path holds a colon")
 }
 
-/// Returns the path of the real `java` command, which the stand-in hides on the tests' `PATH`.
+/// Returns the path of the real `java` command. On the tests' `PATH`, the suite's replacement comes first.
 fn java_program() -> Result<PathBuf> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join("java"));

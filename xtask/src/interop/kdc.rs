@@ -101,7 +101,7 @@ fn administer(folder: &Path, program: &str, arguments: &[&str]) -> Result<()> {
         .envs(environment(folder))
         .output()
         .with_context(|| format!("cannot start {program}"))?;
-    // kadmin.local always exits successfully. Only its error messages, which start with its name, reveal a failure.
+    // `kadmin.local` exits with 0 even if it fails, so also look for error lines that start with its name.
     let errors = String::from_utf8_lossy(&output.stderr);
     let failed = !output.status.success() || errors.lines().any(|line| line.starts_with("kadmin.local: "));
     ensure!(!failed, "{program} {}: {errors}", arguments.join(" "));

@@ -174,8 +174,8 @@ fn get(address: SocketAddr, target: &str) -> Result<String> {
     Ok(content.to_owned())
 }
 
-/// Checks that `promtool` can parse the metrics page. Warnings are allowed only for metric names that zebu adopted from
-/// other software.
+/// Checks that `promtool` can parse the metrics page. It may warn only about metric names that zebu copied from other
+/// software for compatibility.
 fn lint(folder: &Path, page: &str, names: &Names) -> Result<()> {
     let file = folder.join("page.txt");
     fs::write(&file, page)?;

@@ -22,7 +22,7 @@ const DONE_WITHIN: Duration = Duration::from_secs(60);
 const STOP_WITHIN: Duration = Duration::from_secs(5);
 /// Number of consecutive ports that each test script may use.
 const PORTS: u16 = 20;
-/// Environment variables that affect the scripts' behavior. This step unsets them.
+/// Environment variables that affect the scripts in `bin`. They are unset before each test.
 const VARIABLES: [&str; 21] = [
     "CLIENT_JVMFLAGS",
     "JAVA_OPTS",
@@ -80,7 +80,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Creates an installation: a `bin` directory containing the scripts and zebu's release build.
+/// Installs zebu in the folder `here`: creates a `bin` directory with the scripts and the release build.
 fn install(workspace: &Workspace, here: &Path) -> Result<()> {
     let (from, bin) = (workspace.root().join("bin"), here.join("bin"));
     fs::create_dir(&bin)?;
@@ -123,7 +123,7 @@ fn run_sequence(sequence: &Path, here: &Path) -> Result<Tally> {
     Ok(Tally::ONE_PASSED)
 }
 
-/// Returns a command whose environment does not contain the [`VARIABLES`].
+/// Returns a command for `program` with all environment variables listed in [`VARIABLES`] unset.
 fn clean(program: impl AsRef<std::ffi::OsStr>) -> Command {
     let mut command = Command::new(program);
     for variable in VARIABLES {

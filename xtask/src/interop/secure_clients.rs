@@ -151,7 +151,7 @@ fn start(
         .line("secureClientPortAddress=127.0.0.1")
         .line(format!("ssl.keyStore.location={certificates}/server-both.pem"))
         .line(format!("ssl.trustStore.location={certificates}/ca.pem"))
-        // Without this setting, Java 3.9 offers only TLS 1.3, which the Java 3.8 client does not support.
+        // By default, Java ZooKeeper 3.9 offers only TLS 1.3, which the 3.8 Java client does not support.
         .line("ssl.enabledProtocols=TLSv1.2,TLSv1.3")
         .line("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
         .property("java.security.auth.login.config", &logins.display().to_string());

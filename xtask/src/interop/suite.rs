@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use crate::context::{Context, Tally};
 use zebu_testkit::server::Product;
 
-/// Failed tests are retried only if there are at most this many. More failures cannot be blamed on timing.
+/// Maximum number of failed tests to retry. If more fail, timing is an unlikely cause, so none are retried.
 const SECOND_ATTEMPTS_MAX: usize = 20;
 
 /// Result of one test.

@@ -30,8 +30,8 @@ const SHOWN: usize = 5;
 /// Node excluded from the comparison, because its data comes from each server's own configuration.
 const OWN: &str = "/zookeeper/config";
 
-/// Stops the clients. Then checks that the members' live and on-disk data agree with each other and with the clients'
-/// histories. The first `open` clients leave their sessions open. Returns the faults found.
+/// Stops the clients, then checks that all servers have the same data, in memory and on disk, and that it matches the
+/// clients' records. The first `open` clients leave their sessions open. Returns the faults found.
 ///
 /// # Errors
 /// When a member does not reply, or its data directory cannot be loaded.
@@ -79,7 +79,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Creates empty counts for an ensemble that has not been started yet.
+    /// Creates the mismatch tracker for a new ensemble. `masters` says whether followers may serve observers.
     pub(super) fn new(masters: bool) -> Self {
         Self {
             masters,
@@ -100,8 +100,8 @@ impl Digests {
         })
     }
 
-    /// Checks that the mismatch counts have not changed since [`Digests::settled`]. Call this only if no member has
-    /// been restarted since then. Returns the faults found.
+    /// Checks that no digest mismatch count has changed since the last call to [`Digests::settled`]. Call this only if
+    /// no member has been restarted since then. Returns the faults found.
     pub(super) fn unchanged(&mut self, ensemble: &Ensemble) -> Vec<String> {
         let last = std::mem::take(&mut self.counts);
         self.look(ensemble, |member, count| last.get(&member.sid()) != Some(&count))
@@ -167,7 +167,7 @@ pub(super) fn on_disk(
         // disk.
         let mut session = Session::open(member.client(), SESSION_MS)?;
         session.must(&Op::Sync("/".to_owned()))?;
-        // Closing a session creates a transaction. The call to `settle` below waits until all members have applied it.
+        // Closing the session creates one more transaction. `settle` below waits until all servers apply it.
         session.close()?;
     }
     settle(ensemble)?;
@@ -193,9 +193,9 @@ pub(super) fn on_disk(
         }
         if log_file::has_repeats(&member.data().join("version-2"))? {
             if member.program() != Product::Zebu {
-                // Skip this member's disk. If a Java 3.8 follower fails while joining, it logs some transactions again
-                // on its next attempt, in any order. Loading that log may produce a different tree (ZOOKEEPER-4394).
-                // The follower's live tree has already been compared.
+                // Do not compare this server's files. If a Java 3.8 follower fails while joining a leader, it later
+                // logs some transactions a second time, in any order. Loading that log may produce a different tree
+                // (ZOOKEEPER-4394). The follower's in-memory tree has already been compared.
                 context.announce(&format!(
                     "the disk of {} is left out: it has failed while it joined (ZOOKEEPER-4394)",
                     member.name()

@@ -27,7 +27,7 @@ use zebu_testkit::server::Product;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
-/// Eight clients. Six keep their sessions, and only they are measured; two repeatedly open and close sessions.
+/// Eight clients. Six keep their sessions and are used for measurements; two repeatedly open and close sessions.
 const CLIENTS: [Habits; STEADY + 2] = [KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, ENDS, ENDS];
 const STEADY: usize = 6;
 const KEEPS: Habits = Habits {
@@ -42,7 +42,7 @@ const ENDS: Habits = Habits {
     think: Duration::from_millis(25),
     ..Habits::RESTLESS
 };
-/// Number of requests that clients must complete before the next step.
+/// Number of requests that clients must complete before the next server is restarted.
 const REQUESTS: u64 = 600;
 
 /// Runs the migration with this Java release, and prints how each step affected clients. Returns the faults found.
@@ -114,7 +114,7 @@ struct Way<'a> {
 
 impl Way<'_> {
     fn go(&mut self, java: Product) -> Result<()> {
-        // First restart Java servers without migrating them, to get a baseline.
+        // For comparison, first restart a follower and the leader without switching them from Java to zebu.
         let leader = self.all_is_well()?;
         self.step((leader + 1) % 3, java)?;
         self.step(leader, java)?;
@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The baseline is how long writes were interrupted when the first leader was stopped, while all servers were still
-    // Java. No step may exceed it by more than 500 ms.
+    // The baseline is how long writes were interrupted when the leader of the all-Java ensemble was restarted. No other
+    // restart may interrupt writes for more than 500 ms longer than that.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -161,7 +161,7 @@ fn is_error(line: &str, next: &str, is_java: bool) -> bool {
 
 /// Line that a Java learner logs when it has connected to its leader. The leader's address follows.
 const FOLLOWS: &str = "Successfully connected to leader, using address: ";
-/// Part of the line that a Java learner logs when it fails because a commit arrived too early (ZOOKEEPER-4394). Its
+/// Text that a Java learner logs when it fails because a commit arrived during synchronization (ZOOKEEPER-4394). Its
 /// transaction log may then contain duplicate transactions, in any order.
 const FAILED_OVER_COMMIT: &str = "\"pif\" is null";
 

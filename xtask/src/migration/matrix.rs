@@ -54,7 +54,7 @@ pub(super) struct Case {
     pub(super) wiped: bool,
     /// Whether the test begins with unusual or invalid requests that no client library would send.
     pub(super) strangers: bool,
-    /// Whether sessions are local until they create an ephemeral node.
+    /// Whether a session is known only to its own server until it creates an ephemeral node (local sessions).
     pub(super) local_sessions: bool,
     /// Whether the connections between members use TLS and SASL.
     pub(super) protection: Protection,
@@ -253,16 +253,16 @@ impl Case {
     fn kill_all(&self, context: &Context, ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<Vec<String>> {
         let more = || progress.more(self.requests);
         let mut faults = Vec::new();
-        // Java followers also send their tree to observers while the tree is changing, which can cause temporary digest
-        // differences.
+        // A Java follower, like a Java leader, sends observers a snapshot of a tree that is still changing. This can
+        // cause temporary digest mismatches.
         let mut digests = Digests::new(self.masters);
         let mut leader = ensemble.wait_until_all_serve(SERVES_WITHIN)?;
         faults.extend(digests.settled(ensemble, leader));
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Cases that wipe followers test snapshot transfer between zebu and Java. Only the initial leader runs a
-            // different program than its followers, so do not kill it in those cases.
+            // Do not kill the leader if followers are being wiped. Such tests check snapshot transfer between zebu and
+            // Java, and a new leader would run the same program as the followers.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -99,8 +99,8 @@ pub(super) const SASL_STEPS: [&str; 3] = [
 /// # Errors
 /// When the file cannot be written.
 pub(super) fn add_users(setup: &mut Setup, dir: &Path) -> Result<()> {
-    // Java servers accept password authentication between servers only if FIPS mode is off. With TLS, turning it off
-    // also makes them check host names.
+    // Java servers accept password authentication between servers only if FIPS mode is off. With FIPS mode off, they
+    // also verify host names on TLS connections.
     setup.lines.push("fips-mode=false".to_owned());
     let file = write(dir, "jaas.conf", JAAS)?;
     let properties = &mut setup.java.properties;
@@ -135,7 +135,7 @@ fn add_principals(setup: &mut Setup, places: &[Place], dir: &Path) -> Result<Kdc
         .lines
         .push(format!("quorum.auth.kerberos.servicePrincipal={SERVICE}/_HOST"));
     setup.java.properties.extend([
-        // The path is relative, because each member runs in its own folder and has its own JAAS file there.
+        // Use a relative path, because each server has its own JAAS file in its working directory.
         ("java.security.auth.login.config".to_owned(), "jaas.conf".to_owned()),
         ("java.security.krb5.conf".to_owned(), kdc.file("krb5.conf")),
     ]);

@@ -85,8 +85,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     Ok(())
 }
 
-/// Returns requests that either freeze a Java leader or bring down all Java members permanently, depending on the
-/// release. No zebu server forwards them.
+/// Returns requests that, depending on the Java release, either freeze a Java leader or permanently bring down all Java
+/// servers. A zebu server never forwards these requests to its leader.
 fn fatal_requests() -> Vec<(i32, Vec<u8>)> {
     let string = |text: &str| {
         let len = u32::try_from(text.len()).unwrap_or(u32::MAX);

@@ -115,7 +115,7 @@ impl Course<'_> {
             let data = course.ensemble.members()[LEARNER].data().join("version-2");
             fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))
         })?;
-        // Synchronize the learner again after restarting the others, so that the leader's history comes from disk.
+        // Restart the other servers too, so that the leader must load the missing transactions from disk.
         self.learn_after(Way::Diff, &[0, 1], |course| {
             for index in [LEARNER, 0, 1] {
                 course.ensemble.member(index).kill()?;
@@ -194,7 +194,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Creates nodes through each of the given members, and checks that none of them has the uncommitted node.
+    /// Creates nodes through each given member, and checks that the write that was never committed is not visible.
     fn write(&mut self, members: &[usize]) -> Result<()> {
         const NODES: u32 = 30;
         for index in members {
@@ -269,7 +269,7 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Recognize zebu's log lines by their fields; each message of interest has a unique combination.
+        // Recognize zebu's log lines by their `key=value` fields, which differ for each relevant message.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
             let trunc = has(&["WARN", " to=0x"]);

@@ -48,8 +48,8 @@ enum Tests {
     Out,
 }
 
-/// Adds a root file and every file that its `mod` items include. A root file's modules live in the same folder, as with
-/// `mod.rs`.
+/// Adds the crate root `root` to `reached`, along with every file that it includes through `mod` items. The root's
+/// modules are in the same folder as the root, as with `mod.rs`.
 fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     let folder = root.parent().unwrap().to_path_buf();
     follow(root, &folder, tests, reached);
@@ -64,8 +64,8 @@ fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathB
     }
 }
 
-/// Adds the modules that `items` declares. `beside` is the base folder for `#[path]` attributes, and `folder` contains
-/// the files of child modules.
+/// Adds the files of the modules declared in `items` to `reached`. Paths in `#[path]` attributes are relative to
+/// `beside`; all other modules are looked up in `folder`.
 fn follow_items(items: &[Item], beside: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     for item in items {
         let Item::Mod(module) = item else { continue };

@@ -82,7 +82,7 @@ fn dependencies_of_pure_crates_are_declared_without_std() {
     expect_none(&findings);
 }
 
-/// Builds the I/O-free crates for this machine without default features, and checks everything that was compiled.
+/// Builds the I/O-free crates without default features, and checks that every compiled library is `no_std`.
 #[test]
 fn pure_crates_build_without_default_features_and_without_std_below_them() {
     let mut findings = Vec::new();
@@ -114,7 +114,7 @@ fn compiled() -> Vec<Artifact> {
     for package in pure_packages() {
         command.args(["--package", &package.name]);
     }
-    // With an explicit target, cargo puts host artifacts (macros and build scripts) into a separate folder.
+    // Passing `--target` makes cargo build macros and build scripts in a separate folder from the libraries.
     command.args(["--target", &host]);
     // Use a separate target folder: this test runs inside a cargo process that may hold the lock on the usual one.
     let target = Workspace::locate().target().join("tidy");

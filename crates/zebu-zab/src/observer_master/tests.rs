@@ -48,7 +48,8 @@ fn members() -> Arc<QuorumConfig> {
     Arc::new(members)
 }
 
-/// Server 1, following server 3 in epoch 2. It has transactions 3, 4 and 5 of epoch 1 in memory.
+/// The follower under test: server 1, which follows server 3 in epoch 2. It has transactions 3, 4 and 5 of epoch 1 in
+/// memory.
 struct Follower {
     peer: Peer,
     now: Millis,
@@ -100,7 +101,7 @@ impl Follower {
         Self { peer, now: Millis(2) }
     }
 
-    /// Creates an established follower that received `history` in a DIFF synchronization.
+    /// Creates a follower that has finished synchronizing with its leader, which sent it `history` as a DIFF.
     fn established(count_max: usize, history: &[LeaderMessage<Bytes>]) -> Self {
         let mut follower = Self::new(count_max);
         follower.peer.leader_connected(follower.now, &mut Vec::new());
@@ -133,7 +134,8 @@ impl Follower {
         for_observers(out)
     }
 
-    /// Passes a message from the leader to the peer. Returns the effects for observers, in order.
+    /// Passes a message from the leader to the follower. Returns the resulting actions that concern observers, in
+    /// order.
     fn hear(&mut self, message: LeaderMessage<Bytes>) -> Vec<LeaderEffect> {
         let mut out = Vec::new();
         self.peer.leader_said(message, None, self.now, &mut out);
@@ -331,8 +333,8 @@ fn transactions_that_left_memory_reach_an_observer_from_the_log() {
     assert_eq!(follower.taken(), vec![new_leader()]);
 }
 
-/// An observer that is ahead of its follower waits until the follower learns that the extra transactions are committed.
-/// A Java follower instead makes the observer truncate committed transactions.
+/// An observer that has more transactions than the follower it connects to waits until the follower learns that they
+/// are committed. A Java follower instead makes the observer truncate those committed transactions.
 #[test]
 fn an_observer_that_is_ahead_waits_for_the_follower() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);

@@ -12,9 +12,9 @@ impl Peer {
         }
     }
 
-    /// Reports the newest configuration in this server's history. Call this if the last proposed configuration is
-    /// missing from the history ([`Members::has_unlogged`]), and do so before [`Peer::settled`] or [`Peer::truncated`]
-    /// forgets that proposal.
+    /// Reports the newest configuration in this server's transaction history. Call this if the history does not contain
+    /// the most recently proposed configuration ([`Members::has_unlogged`]). The call must come before
+    /// [`Peer::settled`] or [`Peer::truncated`], which discard that proposal.
     ///
     /// Only one proposed configuration is saved at a time, so the one being forgotten may have overwritten an earlier
     /// change that is in the history. That earlier change may be committed, so this server must not lead without a
@@ -51,8 +51,8 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Reports a possibly uncommitted configuration change seen by another server. A server looking for a leader needs
-    /// to know the new voters, because they may elect one.
+    /// Reports a configuration change that another server has seen, and that may not be committed yet. A server that is
+    /// looking for a leader needs to know about the new voters, because they may elect a leader.
     ///
     /// Java ZooKeeper servers do not exchange uncommitted changes, which can leave the ensemble without a leader. If
     /// only the voters of an uncommitted configuration can elect a leader, servers unaware of that configuration ignore

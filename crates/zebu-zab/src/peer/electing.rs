@@ -20,8 +20,8 @@ impl Peer {
             history.last()
         );
         self.own.last_zxid = last_zxid;
-        // A crash during synchronization may have left `currentEpoch` unsaved. In that case, use the epoch of the last
-        // transaction.
+        // If the server crashed while synchronizing, it may not have saved `currentEpoch`. In that case, use the epoch
+        // of the last transaction.
         self.own.current_epoch = self.own.current_epoch.max(last_zxid.epoch());
         self.role = Role::Looking(history);
         self.forget_unlogged(last_zxid, out);
@@ -43,8 +43,8 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server lets any other candidate with the same history win, for example because its own disk is
-    /// nearly full. Takes effect in the next election.
+    /// Sets whether this server lets another candidate win an election if both have the same transaction history. This
+    /// is useful, for example, when this server's disk is nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
     }
@@ -77,9 +77,9 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Gives up leadership if a supporter starts a new election while this server is still waiting for a quorum.
-    /// Otherwise, this server might wait out the full `initLimit`, which takes longer than a new election
-    /// (ZOOKEEPER-3109).
+    /// Gives up leadership if a server that voted for this one starts a new election, and this server has already
+    /// waited too long for a quorum. Otherwise, this server might wait until `initLimit` expires, which takes longer
+    /// than a new election (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {
@@ -97,16 +97,16 @@ impl Peer {
         }
     }
 
-    /// Makes an elected server look for a leader again when too many voters support another server. Java ZooKeeper
-    /// waits until `initLimit` has passed.
+    /// Makes a newly elected server start another election if so many voters support a different server that it cannot
+    /// get a quorum. Java ZooKeeper instead waits until `initLimit` has passed.
     fn note_elsewhere(&mut self, from: Sid, notification: &Notification, out: &mut Effects) {
         let Role::Leading(leader) = &mut self.role else { return };
         if leader.established().is_some() || !self.config.members.is_voter(from) {
             return;
         }
         let is_elsewhere = match notification.state {
-            // Within an election round, a server only ever switches to a better vote, so a voter that already has a
-            // better vote will not support this server again.
+            // Within an election round, a voter only ever switches to a higher-ranked candidate. So a voter whose
+            // candidate outranks this server will not vote for this server again.
             PeerState::Looking => {
                 let order = notification.vote.order(&self.election.decided_vote());
                 (notification.round, order) > (self.election.round(), Ordering::Equal)
@@ -159,7 +159,8 @@ impl Peer {
                 let leader = self.faults.in_leader(leader);
                 self.role = Role::Leading(leader);
                 out.push(Effect::OpenQuorumPort);
-                // Start discovery immediately, because a single-server ensemble needs no followers.
+                // Start choosing the new epoch immediately, because a single-server ensemble has no followers to wait
+                // for.
                 self.lead(out, |leader, effects| leader.begin(now, effects));
             }
             Decision::Learn { leader } => {

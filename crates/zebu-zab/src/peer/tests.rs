@@ -117,8 +117,8 @@ fn an_elected_server_looks_again_when_voters_prefer_another() {
     assert!(settles(&mut peer, 2, &says(PeerState::Looking, 3, 1)));
 }
 
-/// If the membership is fixed, configurations from other servers are ignored. Java ZooKeeper either adopts such
-/// configurations or keeps restarting the election (ZOOKEEPER-3829, 3814, 2819).
+/// If dynamic reconfiguration is disabled, configurations from other servers are ignored. Java ZooKeeper either adopts
+/// such configurations or keeps restarting the election (ZOOKEEPER-3829, 3814, 2819).
 #[test]
 fn lists_of_others_are_ignored_where_nothing_may_change() {
     let mut peer = looking();
@@ -132,8 +132,8 @@ fn lists_of_others_are_ignored_where_nothing_may_change() {
     assert_eq!(peer.members().committed(), members().committed());
 }
 
-/// If a supporter starts a new election, an elected server still waiting for a quorum gives up after a timeout
-/// (ZOOKEEPER-3109).
+/// An elected server is still waiting for a quorum when one of the servers that voted for it starts a new election. The
+/// elected server gives up leadership, but only once its timeout has passed (ZOOKEEPER-3109).
 #[test]
 fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let looking = says(PeerState::Looking, 1, 1);
@@ -152,7 +152,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let following = says(PeerState::Following, 1, 1);
     assert!(!settles_at(&mut waiting(Some(300)), late, 2, &following));
 
-    // Once a quorum of voters has reported accepted epochs, losing a supporter no longer makes the server give up.
+    // Once a quorum of voters has reported their accepted epochs, the elected server keeps its leadership even if a
+    // server that voted for it starts a new election.
     let mut peer = waiting(Some(300));
     let mut out = Vec::new();
     peer.learner_connected(LearnerId(1), Millis(2), &mut out);
@@ -239,8 +240,8 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// The leader of epoch 9 failed after this server saved the epoch, but before a quorum did. The next leader announces
-/// epoch 8 until it is established, and may need this server for a quorum.
+/// The leader of epoch 9 failed after this server had saved that epoch, but before a quorum had. The next leader still
+/// announces epoch 8 until a quorum has joined it, and it may need this server for that quorum.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     let own = OwnHistory {
@@ -255,9 +256,9 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// Only this server has accepted epoch 9, so the epoch 8 leader rejects it. That leader resigns once it learns that
-/// this server's history is no newer than its own. Because its disk is nearly full, this server proposes no candidate,
-/// but it must still report its history to that leader.
+/// Only this server has accepted epoch 9, so the leader of epoch 8 rejects it. The leader resigns once it learns that
+/// this server has no newer transactions than the leader has. This server proposes no candidate in elections, because
+/// its disk is nearly full. It must nevertheless tell that leader its epoch and last zxid.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {

@@ -60,12 +60,12 @@ const MORE: &str =
     "zebu also measures its own parts, and has names of other releases; a name of Java that is missing is still found";
 const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without a transaction";
 
-/// Indexes of the known differences seen so far.
+/// Tracks which entries of `DIFFERENCES` have matched an actual difference so far, by index.
 #[derive(Default)]
 pub(super) struct Known(BTreeSet<usize>);
 
 impl Known {
-    /// Returns whether a known difference explains why this response line comes from only one of the two servers.
+    /// Returns whether `DIFFERENCES` allows this response line to appear for only one of zebu and Java.
     pub(super) fn allows(&mut self, request: &str, line: &str) -> bool {
         let found = DIFFERENCES
             .iter()

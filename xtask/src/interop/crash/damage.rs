@@ -33,7 +33,7 @@ const FILES_MIN: usize = 5;
 /// How the server must react.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Expected {
-    /// The server starts with all its data intact. Its log contains this string.
+    /// The server must start with all its data intact, and must log a message containing this string.
     Serve(&'static str),
     /// The server exits with code 3. Its error message contains all of these strings.
     Refuse(&'static [&'static str]),
@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Returns the log file with the most data, excluding the oldest file and the two newest. Size matters because a server
-/// killed early leaves a file with hardly any transactions, and the newest file may have none.
+/// Returns the largest log file, excluding the oldest file and the two newest. The largest is chosen because a server
+/// that is killed early leaves a file with hardly any transactions. The newest file may have none at all.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());
@@ -215,8 +215,8 @@ fn middle(folder: &Path) -> Result<PathBuf> {
     fullest.context("no log file between the others")
 }
 
-/// Returns the name of the log file that follows `log`. If transactions are missing just before that file, the server's
-/// error message names it.
+/// Returns the name of the log file that follows `log`. When transactions are missing from `log`, the server's error
+/// message names this next file.
 fn behind(folder: &Path, log: &Path) -> Result<String> {
     let next = files(folder, "log.")?
         .into_iter()

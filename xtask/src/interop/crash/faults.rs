@@ -53,15 +53,15 @@ struct Fault {
     file_bytes: u32,
     /// Acceptable exit codes. There are several if timing determines which file is affected.
     codes: &'static [i32],
-    /// Strings that the error message must contain: the location, the cause, and the remedy.
+    /// Strings that the error message must contain: where the error occurred, its cause, and how to fix it.
     words: &'static [&'static str],
 }
 
 const SPACE: &str = "Free space on that disk";
 const DISK: &str = "Check the disk";
 
-/// The faults to test. Expected exit codes: 11 for the log, 10 for snapshots, 3 for the data directory. Patterns such
-/// as `.log.` match incomplete files, whose names carry a temporary prefix.
+/// The faults to test. The exit code is 11 for a log error, 10 for a snapshot error and 3 for a data directory error.
+/// Patterns such as `.log.` match files that are still being written, whose names have a temporary prefix.
 const FAULTS: &[Fault] = &[
     Fault {
         name: "the disk is full when the log is written",
@@ -140,8 +140,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of snapshots fails",
         when: When::Serving,
-        // The snapshot folder also holds `zebu.expected-log`, and errors on that file count as log errors. So the exit
-        // code is 11 if the fault hits that file, and 10 if it hits a snapshot.
+        // The snapshot folder also holds the file `zebu.expected-log`. A failure while saving that file counts as a
+        // transaction log error (exit code 11). A failure while saving a snapshot gives exit code 10.
         faults: "sync:/data/version-2$:4:once:EIO",
         file_bytes: 0,
         codes: &[10, 11],

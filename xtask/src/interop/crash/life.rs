@@ -27,7 +27,7 @@ use super::damage::{self, Expected};
 /// expire.
 const CLIENTS: [Habits; KEEPS + 3] = [BUSY, BUSY, BUSY, BUSY, BUSY, ENDS, ENDS, ENDS];
 const KEEPS: usize = 5;
-/// A client that keeps its session. The timeout far exceeds one kill-and-restart round, so it never expires.
+/// Settings for a client that keeps one session. Its timeout is far longer than a restart, so it never expires.
 const BUSY: Habits = Habits {
     session_ms: 30_000,
     lives_ms: 30_000,
@@ -47,15 +47,15 @@ const ENDS: Habits = Habits {
     ends: true,
     ..BUSY
 };
-/// Maximum size of all requests in flight on a connection, in bytes. The kernel can buffer more than this.
+/// Maximum total size of a connection's unanswered requests, in bytes. This fits in the kernel's socket buffers.
 const IN_FLIGHT_BYTES: u64 = 100_000;
 /// Id of the only server.
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Number of acknowledged writes that must follow the damaged one. Must exceed the number of transactions that the
-/// restarted server uses to create and close sessions. Otherwise its zxid would catch up with the last one its clients
-/// saw, and it would not reject them.
+/// Number of acknowledged writes that must follow the write to be damaged. The restarted server uses some zxids to
+/// create and close sessions, and this number must be larger. Otherwise, the server would catch up with the last zxid
+/// that its clients saw, and would accept those clients instead of rejecting them.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -124,7 +124,7 @@ impl Figures {
     }
 }
 
-/// A data directory, its server, and the clients with their histories.
+/// The state of one crash test: a data directory, its server, and the clients with their recorded operations.
 #[derive(Debug)]
 pub(super) struct Life {
     workspace: Workspace,
@@ -213,8 +213,8 @@ impl Life {
 
     /// Runs all clients, and kills or stops the server while they work.
     fn load_until(&mut self, end: End) -> Result<()> {
-        // Choose how long to run the load. Most runs are short, so that the moments just after startup are tested
-        // often.
+        // Choose how long to run the load. Short durations are the most likely, so that the server is often killed just
+        // after it has started.
         let load_ms = match self.random.below(4) {
             0 => self.random.below(30),
             1 | 2 => self.random.below(300),
@@ -243,8 +243,8 @@ impl Life {
         Ok(())
     }
 
-    /// Restarts the server with this environment and runs it under load until its disk fails. The server must exit with
-    /// one of `codes`, and its error message must contain `words`. Then starts it with a working disk and checks the data.
+    /// Restarts the server with `environment` and runs it under load until its disk fails. The server must exit with
+    /// one of `codes`, and its error message must contain `words`. Then restarts it normally and checks the data.
     pub(super) fn fail(&mut self, environment: &[(String, String)], codes: &[i32], words: &[&str]) -> Result<String> {
         if let Some(server) = self.server.take() {
             server.stop()?;
@@ -300,7 +300,7 @@ impl Life {
         let said = match expected {
             Expected::Serve(words) => {
                 self.start()?;
-                // Wait for the log line, because a server can answer its first client before writing that line.
+                // Wait for the expected log message, because a server may answer a client before logging it.
                 let process = self.server.as_mut().context("no server runs")?.process();
                 let log = process.log().to_owned();
                 let said = || {
@@ -359,7 +359,7 @@ impl Life {
         self.check(Vec::new())
     }
 
-    /// Checks the clients' histories. Fails on any violation, including earlier ones passed in `violations`.
+    /// Checks the clients' recorded operations. Fails if that finds a violation or `violations` is not empty.
     fn check(&mut self, mut violations: Vec<Violation>) -> Result<()> {
         let report = self.load.judge();
         self.figures.acknowledged = report.writes;
@@ -438,9 +438,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Repeatedly kills the server under load until the newest log file holds an acknowledged write that is suitable to
-    /// damage. The write must not be the last in the file, or the damage would look like a torn write. Nor may it be
-    /// the first, or the file would look empty.
+    /// Repeatedly kills the server under load until the newest log file holds an acknowledged write that can be damaged
+    /// for a test. If it were the last write in the file, the damage would look like a torn write. If it were the
+    /// first, the file would look empty. So it must be neither.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

@@ -68,8 +68,8 @@ impl Dump {
     }
 
     /// Removes the temporary digest mismatches caused by Java's fuzzy snapshots, which are written while the tree is
-    /// changing. A tree loaded from such a snapshot does not match the digests of the first replayed transactions, but
-    /// ends up correct.
+    /// changing. When the log is replayed on top of such a snapshot, the first few transactions have mismatching
+    /// digests, but the final tree is correct.
     pub(crate) fn without_fuzzy_mismatches(mut self) -> Self {
         self.lines
             .retain(|key, line| !(key.starts_with("mismatch") && line.ends_with("\tfuzzy")));

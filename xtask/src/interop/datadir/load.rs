@@ -38,8 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) enum Lists {
     /// A new ACL each time.
     New,
-    /// An ACL already used by other nodes. A Java server writes the ACL table to a snapshot before the nodes, while
-    /// still serving clients. If a node gets a new ACL in between, no Java server can load the snapshot.
+    /// Use only an ACL that other nodes already have. A Java snapshot stores the ACL table first, then the nodes. If a
+    /// client adds a new ACL between these two steps, no Java server can load the snapshot.
     Known,
 }
 
@@ -51,18 +51,18 @@ pub(super) struct Kept {
     pub(super) paths: Vec<String>,
 }
 
-/// Puts load on one server after another, and tracks the sessions that must survive on later servers.
+/// Generates load for each server that uses a data directory, and tracks the sessions that must survive restarts.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     hop: u64,
     /// Sessions that must still exist when other servers take over the data directory.
     pub(super) kept: Vec<Kept>,
-    /// Sessions that were closed or have expired. They must not exist on any later server.
+    /// Sessions that were closed or have expired. They must not reappear when another server loads the data.
     pub(super) over: BTreeSet<i64>,
 }
 
 impl Load {
-    /// Renews the sessions that were opened on earlier servers. Each must still exist with all its ephemeral nodes.
+    /// Reconnects the sessions opened before this server started. Each must still have all its ephemeral nodes.
     pub(super) fn come_back(&mut self, address: SocketAddr) -> Result<()> {
         for kept in &self.kept {
             let session = Session::renew(address, kept.ticket, 0)?;
@@ -129,7 +129,7 @@ impl Load {
         Ok(())
     }
 
-    /// Closes a session that was opened on an earlier server. Its ephemeral nodes must disappear.
+    /// Closes a session that was opened before this server started. Its ephemeral nodes must disappear.
     fn close_an_earlier_session(&mut self, address: SocketAddr) -> Result<()> {
         // Keep the newest three sessions, because they were opened on the current server.
         if self.kept.len() <= LONG_MS.len() {
@@ -149,7 +149,7 @@ impl Load {
         Ok(())
     }
 
-    /// Changes nodes that were created on earlier servers: sets data and ACLs, deletes nodes and creates children.
+    /// Changes nodes created before this server started: sets data and ACLs, deletes nodes and creates children.
     fn changes_of_earlier_nodes(&self, session: &mut Session) -> Result<()> {
         for hop in 1..self.hop {
             let root = format!("/hop{hop}");

@@ -24,10 +24,10 @@ const POLL: Duration = Duration::from_millis(20);
 /// Tick length in milliseconds, unless the server configuration (profile) sets another.
 const TICK_MS: u32 = 500;
 
-/// Name of the scenario that reports a failure of the driver itself.
+/// If a client program itself fails, the failure is reported as a test scenario with this name.
 const BROKEN: &str = "driver-failed";
 
-/// Names of the server configurations that the `raw` driver has scenarios for.
+/// Names of the server configurations that the `raw` client program is run against.
 const RAW_PROFILES: &[&str] = &["full", "fresh", "plain", "enforce", "open", "removal", "limit", "total"];
 
 /// A driver that is ready to run.
@@ -65,8 +65,8 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Driver>> {
     ])
 }
 
-/// Builds the Java driver for one client version. All versions share the same source files, which look up watcher types
-/// by name because some versions lack them.
+/// Builds the Java client program for one version of the client library. All versions use the same source files. The
+/// source looks up watcher types by name at run time, because some versions lack some types.
 fn java(context: &Context, source: &Path, built: &Path, version: JavaVersion) -> Result<Driver> {
     let name = format!("java-{}", version.number());
     let classes = built.join(&name);
@@ -131,7 +131,7 @@ fn sources(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
 }
 
 impl Driver {
-    /// Returns the driver's name in reports and in `differences.toml`.
+    /// Returns the name of this client program, as used in reports and in `differences.toml`.
     pub(super) fn name(&self) -> &str {
         &self.name
     }
@@ -141,7 +141,7 @@ impl Driver {
         self.profiles
     }
 
-    /// Runs the driver against a fresh server with the named configuration, and returns the driver's output.
+    /// Runs this client program against a new server with the configuration `profile`, and returns its output.
     ///
     /// If the driver fails, the failure is reported as an extra scenario, and the scenarios before it still count.
     ///

@@ -28,7 +28,7 @@ pub(super) struct Names {
     page: Vec<Name>,
     mntr: Vec<Name>,
     reasons: Vec<Reason>,
-    /// Indexes of the documented reasons that have explained a difference so far.
+    /// Indexes of the entries in `differences.toml` that have matched an actual difference so far.
     used: BTreeSet<usize>,
 }
 
@@ -53,8 +53,8 @@ struct Reason {
     /// Metric names, or patterns in which `*` matches any string.
     names: Vec<String>,
     reason: String,
-    /// Whether the names come from another ZooKeeper release or from a metrics collector, rather than being chosen for
-    /// zebu.
+    /// Whether zebu copied these metric names from another ZooKeeper release or from a metrics collector, instead of
+    /// defining them itself.
     #[serde(default)]
     is_given: bool,
 }
@@ -107,8 +107,7 @@ impl Names {
         })
     }
 
-    /// Returns whether this name comes from Java ZooKeeper or from a metrics collector, rather than being chosen for
-    /// zebu.
+    /// Returns whether zebu copied this metric name from Java ZooKeeper or from a metrics collector.
     pub(super) fn is_given(&self, name: &str) -> bool {
         let mut given = self.reasons.iter().filter(|reason| reason.is_given);
         self.page.iter().any(|java| java.name == name) || given.any(|reason| reason.covers("zebu", name))

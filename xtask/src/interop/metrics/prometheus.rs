@@ -146,8 +146,8 @@ impl Prometheus {
             .collect())
     }
 
-    /// Repeats a query until it returns the expected result. On each failed attempt, `ask` describes the current state,
-    /// for use in the timeout error.
+    /// Calls `ask` repeatedly until Prometheus gives the expected result. Until then, `ask` returns a description of
+    /// the current state, which is included in the error if the wait times out.
     fn wait(&self, failure: &str, ask: impl Fn(&Self) -> Result<Result<(), String>>) -> Result<()> {
         let deadline = Instant::now() + WITHIN;
         loop {

@@ -28,7 +28,7 @@ use zebu_testkit::server::Product;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 /// How long to keep retrying a change that is rejected because the joining servers have not synchronized yet.
 const CHANGES_WITHIN: Duration = Duration::from_secs(60);
-/// Time limit for every member to store and serve the new server list, counted from the reply to the change.
+/// Time limit for all members to store and serve the new server list once a reconfiguration has been acknowledged.
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
 /// How long to wait for a change to take effect if the reply was lost, before resending the request.
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
@@ -44,7 +44,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 const SESSION_MS: i32 = 10_000;
 const POLL: Duration = Duration::from_millis(20);
-/// Number of requests that clients must complete before the next change.
+/// Number of requests that clients must complete before the next membership change.
 const REQUESTS: u64 = 300;
 /// Eight clients. Six keep their sessions, and two open and close sessions repeatedly. The first two connect only to
 /// servers in the current server list, and leave their sessions open at the end.
@@ -187,7 +187,7 @@ impl<'a> Course<'a> {
         })
     }
 
-    /// Returns the id of a random member other than `not`.
+    /// Returns the id of a random member, excluding the member whose id is given in `not`.
     fn other_than(&mut self, not: u8) -> u8 {
         let members = self.ensemble.members().iter().map(Member::sid);
         let others: Vec<u8> = members.filter(|sid| *sid != not).collect();
@@ -329,7 +329,7 @@ impl<'a> Course<'a> {
         }
     }
 
-    /// Like [`ask`], but also kills a random member during the request, and then restarts it.
+    /// Sends a reconfiguration request with [`ask`], kills a random member meanwhile, and then restarts it.
     fn ask_and_kill(&mut self, address: SocketAddr, op: &Op, leavers: &mut [Member]) -> Result<Result<(i32, Answer)>> {
         let leader = self.leader_of_all(leavers);
         let count = self.ensemble.members().len();
@@ -360,7 +360,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's index, counting the current members first and then `leavers`.
+    /// Returns the leader's index in the list formed by the current members followed by `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)
@@ -403,8 +403,8 @@ impl<'a> Course<'a> {
         Ok(list)
     }
 
-    /// Removes `leavers` from the ensemble through a client connected to one of them. Stops the removed servers once
-    /// the clients have completed more requests.
+    /// Removes `leavers` from the ensemble, sending the request to one of them. The removed servers keep running until
+    /// the clients have completed some more requests, and are then stopped.
     fn leave(&mut self, mut leavers: Vec<Member>, progress: &Progress<'_>, op: &Op) -> Result<()> {
         let entries = self.entries(|_| false);
         let changed = self.change(op, &entries, &mut leavers);

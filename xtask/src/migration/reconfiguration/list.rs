@@ -41,7 +41,7 @@ impl Entry {
 /// A server list with its version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct List {
-    /// The zxid of the change that created the list.
+    /// The zxid of the reconfiguration that created this server list.
     pub(super) version: i64,
     /// The servers.
     pub(super) entries: Entries,
@@ -92,7 +92,7 @@ impl List {
     }
 }
 
-/// Returns the server list that this member's clients read after a sync.
+/// Sends a `sync` to the member, then reads the server list from it as a client would.
 ///
 /// # Errors
 /// When the member does not reply, or the Stat does not match the change that created the list.

@@ -28,8 +28,8 @@ use zebu_testkit::server::Product;
 
 /// Number of members at the start. The last of them is the first leader.
 const FOUNDERS: usize = 3;
-/// Total number of members over the whole run: the initial three, two that join, and three that finally replace the
-/// remaining ones.
+/// Total number of servers used in a test: the initial three, two that join later, and three that replace the whole
+/// ensemble in the last step.
 const MEMBERS: usize = 8;
 
 /// Options of `cargo xtask reconfig`.
