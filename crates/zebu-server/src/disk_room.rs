@@ -44,7 +44,8 @@ pub(crate) struct DiskRoom {
 }
 
 impl DiskRoom {
-    /// Prepares to measure the free space in the server's directories. If the reserve is 0, nothing is measured.
+    /// Sets up free-space monitoring for the data and log directories. Setting `diskReserveInKb` to 0 disables the
+    /// monitoring.
     pub(crate) fn new(config: &Config) -> Self {
         let configured = config.disk_reserve_bytes;
         let mut dirs = vec![config.data_dir.clone()];
@@ -87,14 +88,15 @@ impl DiskRoom {
         ))
     }
 
-    /// Returns whether a snapshot of this size fits on its disk without dipping into the reserve.
+    /// Returns whether a snapshot of this size can be written without using the disk space that is kept in reserve.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
         // The first directory is `dataDir`, which contains the snapshots. The log may be on another, smaller disk.
         let data_dir = self.places.first();
         data_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
     }
 
-    /// Returns whether the log can grow by this many bytes without using the reserve.
+    /// Returns whether the transaction log can grow by this many bytes without using the disk space that is kept in
+    /// reserve.
     pub(crate) fn log_fits(&self, bytes: u64) -> bool {
         // The log is in the last directory: `dataLogDir`, or `dataDir` if there is no separate log directory.
         let log_dir = self.places.last();

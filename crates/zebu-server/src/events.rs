@@ -13,15 +13,15 @@ use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
 use crate::links::events::PeerEvent;
 
-/// Maximum client work that the node thread dequeues per step, measured in requests. This much takes a few milliseconds
-/// to handle. It is exceeded only when a single event carries more requests, all from one socket read.
+/// Maximum number of client requests that the node thread takes from its queue at a time. Handling this many takes a
+/// few milliseconds. A single event may exceed the limit, because all requests from one socket read stay together.
 const CLIENT_WORK_MAX: usize = 2048;
 /// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
 /// Assumed request size when estimating work from a byte count. Most requests are shorter.
 const BYTES_PER_REQUEST: usize = 64;
-/// Maximum number of transactions in an event that the sending thread handles itself (see [`Shortcut`]). For larger
-/// events, the sender is better off continuing its own work while the node thread handles them.
+/// An event with at most this many transactions may be handled directly by the thread that produced it (see
+/// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
 const SHORTCUT_TXNS_MAX: usize = 8;
 
 /// This server's [`Node`], which handles sessions and turns write requests into transactions.
@@ -33,8 +33,8 @@ pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 /// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Signalled once the changes are applied. Dropped without a signal if they cannot be made, or if they may have
-    /// been lost in a role change.
+    /// Receives a message once this restore step's changes have been applied. It is dropped without a message if the
+    /// changes cannot be made, or may have been lost because the server's role changed.
     pub(crate) done: SyncSender<()>,
 }
 
@@ -73,12 +73,13 @@ impl NodeEvent {
 /// Lets another thread handle an event in place of the node thread while the node thread is asleep. This saves thread
 /// switches: a single write in an ensemble involves a dozen of them, and they account for much of its latency.
 pub(crate) trait Shortcut: Send + Sync {
-    /// Handles the event as the node thread would. Hands the event back if only the node thread can handle it.
+    /// Handles the event as the node thread would. If the event cannot be handled on the calling thread, returns it so
+    /// that it can be queued.
     fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent>;
 }
 
-/// A queue that yields all server and ensemble events at once, but only a limited number of client events at a time.
-/// Otherwise, 100,000 connections closing together would delay everything else.
+/// The node thread's event queue. Each read returns all waiting server and ensemble events, but only a limited number
+/// of client events. Without that limit, 100,000 connections closing at once would delay everything else.
 ///
 /// The queue cannot grow without bound, because both connections and in-flight requests are limited.
 pub(crate) struct NodeQueue {
@@ -151,7 +152,8 @@ impl NodeQueue {
         self.push(NodeEvent::Inspect(Box::new(|_| {})));
     }
 
-    /// Returns whether the reader is waiting in [`NodeQueue::take`]. If so, it has handled all earlier events.
+    /// Returns whether the thread that consumes this queue is asleep in [`NodeQueue::take`]. If so, it has handled
+    /// every event that it has dequeued.
     pub(crate) fn is_reader_asleep(&self) -> bool {
         self.waiting.lock().sleeper.is_some()
     }

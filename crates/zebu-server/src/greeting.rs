@@ -36,8 +36,8 @@ const TURN: Duration = Duration::from_secs(1);
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
 /// Why a TLS handshake failed, along with the connection.
 type Failed = (String, TcpStream);
-/// A connection ready to be served, with its TLS state if any. On error, the socket is returned if the client still
-/// needs to receive a TLS alert.
+/// The outcome of setting up a new connection: on success, the socket and its TLS state, if any. On failure, it holds
+/// the socket if that must stay open until the client has received a TLS alert.
 type Ready = Result<(TcpStream, Option<Box<Secured>>), Option<TcpStream>>;
 
 /// The threads that detect TLS and perform handshakes.
@@ -108,7 +108,8 @@ impl Port {
         let (socket, secured) = match secured {
             Ok(secured) => secured,
             Err(socket) => {
-                // Stop counting this connection toward the limits before the client notices that it is closed.
+                // Release this connection's slot in the connection limits now, before the client can see that it is
+                // closed.
                 drop(place);
                 if let Some(socket) = socket {
                     linger(socket).await;
@@ -132,7 +133,8 @@ impl Port {
         let mut first = [0; 5];
         match tokio::time::timeout(limit, socket.peek(&mut first)).await {
             Ok(Ok(0) | Err(_)) => None,
-            // Only TLS begins with these bytes, so an incomplete record header is enough to recognize it.
+            // If too few bytes have arrived to be sure, assume TLS: so far they match a TLS record header, and no
+            // plain-text client starts that way.
             Ok(Ok(bytes)) => Some(looks_like_tls(&first[..bytes]).unwrap_or(true)),
             Err(_late) => {
                 tracing::debug!(%peer, "connection closed: no handshake in time");
@@ -170,8 +172,8 @@ impl Port {
         Err(None)
     }
 
-    /// Waits until the client has begun the TLS handshake and a slot for it is free, then performs the handshake.
-    /// Returns `None` if the client exceeds a time limit.
+    /// Performs the TLS handshake with a client. First waits for the client's first bytes, and for the number of
+    /// concurrent handshakes to drop below the limit. Returns `None` if the client times out.
     ///
     /// A client that does not use TLS gets no TLS alert, because a ZooKeeper client would read the alert as the start
     /// of a 350 MB packet. Some clients allocate that much memory; others keep waiting for the rest of the packet, even

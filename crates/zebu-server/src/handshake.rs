@@ -77,7 +77,8 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
     (4 + len, Flow::Wait)
 }
 
-/// Applies the connection throttle to a handshake. Returns `false` if handshakes are arriving too fast.
+/// Applies the rate limit for new connections to a client's session request. Returns `false` if the request must be
+/// rejected because clients are connecting too fast.
 fn admit(shared: &Shared, conn: &ConnHandle, wanted: Wanted) -> bool {
     let stats = &shared.stats;
     stats.received.add(1);

@@ -16,7 +16,7 @@ pub(crate) struct Heartbeat {
     last: AtomicU64,
     /// How late the last heartbeat was, in milliseconds.
     late_ms: AtomicU64,
-    /// Total heartbeat delay since the last call to [`Heartbeat::served_ms`], in milliseconds.
+    /// Sum of the delays of all heartbeats since the last call to [`Heartbeat::served_ms`], in milliseconds.
     missed_ms: AtomicU64,
 }
 
@@ -42,8 +42,8 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// The caller has just waited for `waited_ms`, until `now`. Returns for how many of those milliseconds the
-    /// client-serving threads were running. Call this once after each wait, in order.
+    /// Returns how many of the `waited_ms` milliseconds before `now` the client-serving threads were running rather
+    /// than stalled. Call this once after each wait, because every call resets the recorded stall time.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

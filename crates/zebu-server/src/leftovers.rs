@@ -43,13 +43,14 @@ pub(crate) fn sweep_watches(shared: &Shared) {
 
 /// Removes all watches, because their connections are about to be closed.
 pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
-    // Lock the tree too. Otherwise, clients setting many watches could keep reacquiring the watch table lock and starve
-    // this thread.
+    // Take the tree's write lock before locking the watch table. Otherwise, clients that set many watches could keep
+    // reacquiring the watch table's lock and starve this thread.
     let replica = shared.replica.write();
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
     drop(replica);
-    // Starting a thread would delay the election, so do it only if there is something to free.
+    // The old watches are freed on a new thread. Starting it delays the upcoming leader election, so skip this if there
+    // is nothing to free.
     if !before.is_empty() || before.wants_sweep() {
         free(shared, before);
     }

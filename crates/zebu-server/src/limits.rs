@@ -9,8 +9,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use crate::config;
 
-/// Maximum total size of the requests in flight, including [`REQUEST_BYTES`] for each. When it is exceeded, the server
-/// stops reading from connections that are waiting for a reply.
+/// Soft limit on the total size of the requests in flight, counting an overhead of [`REQUEST_BYTES`] per request. Above
+/// it, the server stops reading from connections that already have a request in flight.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// Hard limit on the total size of the requests in flight. When it is exceeded, the server stops reading from all
 /// connections.
@@ -28,30 +28,32 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// A reply is accepted only if it fits below [`UNSENT_BYTES_TOTAL_HARD_MAX`], and counts as at most this many bytes in
-/// that check. Without this cap, a reply larger than the hard limit could never be sent.
+/// When checking whether a reply fits within [`UNSENT_BYTES_TOTAL_HARD_MAX`], its size is capped at this value. Without
+/// the cap, a reply larger than that limit could never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the server-wide total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
-/// Minimum number of bytes that a connection must transfer between periodic checks. While the unsent replies of all
-/// connections together exceed [`UNSENT_BYTES_TOTAL_MAX`], slower connections are considered stalled.
+/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. This applies
+/// only while the server's unsent replies total more than [`UNSENT_BYTES_TOTAL_MAX`].
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// Maximum unsent bytes per connection. Events and some replies pile up even if the client stops reading. Above this
-/// limit, the server closes the connection, because the client recovers faster by reconnecting. Values shared with the
-/// tree do not count.
+/// Hard limit on one connection's unsent bytes, not counting node data that replies reference without copying. Watch
+/// events and some replies keep piling up when a client stops reading. Above this limit, the server closes the
+/// connection, because the client recovers faster by reconnecting.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
 const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
-/// Maximum total size of large frames being received at once. Further large frames wait in their sockets.
+/// Maximum total size of the large request frames that are being received at the same time. Any further large frames
+/// are left unread in their sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
-/// This much of a frame is always read, even if other connections have used up the memory for large frames.
+/// The server always reads this many bytes of a request frame, even if other connections have used up the memory budget
+/// for large frames.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
 /// Memory for large frames is reserved in multiples of this size.
 const ROOM_UNIT: usize = 1 << 10;
 
-/// Once unhandled requests exceed this total size, the server stops reading from clients whose requests cannot be
-/// handled yet.
+/// Limit on the total size of the requests that have been received but not handled. Above it, the server stops reading
+/// ahead from clients whose requests would have to wait anyway.
 const PARTIAL_BYTES_GATHERED_MAX: usize = PARTIAL_BYTES_TOTAL_MAX / 4;
 
 /// Tracks the memory held by all connections, and decides whether they may use more.
@@ -65,12 +67,13 @@ pub(crate) struct Limits {
     pub(crate) large: LargeRequests,
     requests: AtomicUsize,
     request_bytes: AtomicUsize,
-    /// Unsent bytes that are not shared with the tree.
+    /// Total size of the unsent replies, excluding node data that they reference in the tree instead of copying.
     unsent_bytes: AtomicUsize,
-    /// Unsent bytes that were shared with the tree when the replies were created.
+    /// Total size of the node data that unsent replies reference instead of copying. The tree may have replaced some of
+    /// it since.
     shared_bytes: AtomicUsize,
-    /// Memory held by values that the tree has since replaced, as last measured. Only unsent replies keep these values
-    /// alive.
+    /// Size of the old node data that is no longer in the tree but is kept in memory by unsent replies, as last
+    /// measured.
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
@@ -167,28 +170,30 @@ impl Limits {
         let _waiter = Waiter::new(&self.waiters);
         let notified = self.below.notified();
         if !self.may_submit(0) {
-            // The timeout covers a race: memory may be released after `may_submit` has checked the limits, by a thread
-            // that does not see this waiter yet.
+            // The timeout guards against a missed wake-up: another thread may release memory just after the check
+            // above, without yet seeing that this connection is waiting.
             let _ = tokio::time::timeout(self.stall, notified).await;
         }
     }
 
-    /// Updates the total number of unsent bytes after a connection's share has changed from `counted` to `unsent`.
-    /// Returns the number to pass as `counted` next time.
+    /// Updates the server-wide total of unsent bytes for one connection. `unsent` is what the connection has queued
+    /// now, and `counted` is what the total currently includes for it. Returns the value to pass as `counted` next
+    /// time.
     pub(crate) fn unsent(&self, counted: usize, unsent: usize) -> usize {
         let after = if unsent > UNSENT_BYTES_COUNTED_MIN { unsent } else { 0 };
         adjust(&self.unsent_bytes, counted, after);
         after
     }
 
-    /// Like [`Limits::unsent`], but for data shared with the tree, which does not count as memory used by replies.
+    /// Like [`Limits::unsent`], but for node data that replies reference in the tree instead of copying. Such data does
+    /// not count as memory used by replies.
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
         adjust(&self.shared_bytes, counted, unsent);
         unsent
     }
 
-    /// Returns whether unsent replies share a large amount of data with the tree. If the tree replaced this data, only
-    /// the replies would keep it in memory.
+    /// Returns whether unsent replies reference a large amount of node data in the tree. If those nodes were
+    /// overwritten, the replies would keep the old data in memory.
     pub(crate) fn shares_much(&self) -> bool {
         self.shared_bytes.load(Ordering::Relaxed) > UNSENT_BYTES_TOTAL_MAX / 2
     }
@@ -213,8 +218,8 @@ impl Limits {
         self.unsent_excess() > 0
     }
 
-    /// Returns whether there is enough memory for a reply with this many copied bytes. Data shared with the tree needs
-    /// almost no memory.
+    /// Returns whether there is enough memory to queue a reply of `reply` bytes. This size excludes node data that the
+    /// reply references instead of copying, which needs almost no extra memory.
     pub(crate) fn may_keep(&self, reply: usize) -> bool {
         reply <= UNSENT_BYTES_MAX_UNDER_PRESSURE
             || self.unsent_total() + reply.min(REPLY_BYTES_ROOM_MAX) <= UNSENT_BYTES_TOTAL_HARD_MAX
@@ -230,8 +235,8 @@ impl Limits {
             }
     }
 
-    /// Returns whether a connection has so many unsent bytes that it must be closed. `copied` does not include data
-    /// shared with the tree.
+    /// Returns whether a connection has so many unsent bytes that it must be closed. `copied` is the number of unsent
+    /// bytes, excluding node data that replies reference instead of copying.
     pub(crate) fn is_hopeless(&self, copied: usize) -> bool {
         copied > UNSENT_BYTES_HARD_MAX
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
@@ -243,7 +248,8 @@ impl Limits {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }
 
-    /// Returns whether there is enough memory to read requests that cannot be handled yet.
+    /// Returns whether there is enough memory to read and buffer requests that will have to wait before they are
+    /// handled.
     pub(crate) fn may_gather(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) <= PARTIAL_BYTES_GATHERED_MAX
     }
@@ -320,7 +326,8 @@ impl FrameRoom {
     }
 }
 
-/// Guard that includes a waiting frame's size in `FrameRoom::wanted` until the guard is dropped.
+/// Tracks a frame that is waiting for memory. The frame's size is included in `FrameRoom::wanted` until this guard is
+/// dropped.
 struct Wanted {
     room: Arc<FrameRoom>,
     bytes: usize,

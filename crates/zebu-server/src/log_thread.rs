@@ -62,7 +62,8 @@ impl Log {
         }
     }
 
-    /// Makes the next transaction start a new log file. No batch may be in progress.
+    /// Starts a new log file with the next transaction. Must not be called while a batch of transactions is being
+    /// written.
     pub(crate) fn roll(&self) -> bool {
         let rolled = self.writer.lock().as_mut().map_or(Ok(()), LogWriter::roll);
         match rolled {
@@ -74,8 +75,8 @@ impl Log {
         }
     }
 
-    /// Closes the current log file and switches to `writer`. No batch may be in progress. If `writer` is `None`, no
-    /// batch may be written until a new writer is set.
+    /// Closes the current log file and switches to `writer`. Must not be called while a batch of transactions is being
+    /// written. If `writer` is `None`, nothing may be logged until a new writer is set.
     pub(crate) fn replace(&self, writer: Option<LogWriter>) {
         *self.writer.lock() = writer;
     }

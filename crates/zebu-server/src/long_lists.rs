@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Number of node slots scanned each time the applied state is locked. One scan takes a few hundred microseconds. Other
-/// clients on the same thread wait for one such scan per connection that is reading a list.
+/// Maximum number of entries in the tree's node storage to scan before unlocking the tree. One such scan takes a few
+/// hundred microseconds. Other clients on the same thread wait that long for each connection that is reading a long
+/// child list.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
@@ -21,10 +22,11 @@ const KEPT_MS: u64 = 1000;
 pub(crate) struct LongLists(Mutex<BTreeMap<String, Arc<LongList>>>);
 
 pub(crate) struct LongList {
-    /// Generation number of the tree from which the children are read.
+    /// Identifies the tree that the child names come from. The number changes whenever the server replaces its whole
+    /// tree.
     generation: u64,
     used: AtomicU64,
-    /// The names read so far. Lock this only while holding the lock on the applied state.
+    /// The child names read so far. Take this lock only while holding the lock on the tree.
     pub(crate) listing: Mutex<Listing>,
 }
 

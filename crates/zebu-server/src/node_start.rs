@@ -15,7 +15,8 @@ use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 use crate::thread::guarded;
 
-/// Writes the first snapshot if one is needed, and cleans up after an interrupted restore.
+/// Writes an initial snapshot if one is needed. Also removes any temporary files left by an interrupted restore from a
+/// snapshot.
 ///
 /// # Errors
 /// If the disk fails.

@@ -39,7 +39,7 @@ pub(crate) trait Driver: Send + 'static {
     /// Returns the node.
     fn node(&self) -> &ServerNode;
 
-    /// Returns the handle to this server's clients, applied state and log.
+    /// Returns the `ServerHost`, which gives access to this server's clients, tree and transaction log.
     fn host(&mut self) -> &mut ServerHost;
 
     /// Returns the time by which [`Driver::turn`] must be called again, even if no event arrives.
@@ -60,12 +60,12 @@ pub(crate) trait Driver: Send + 'static {
     /// Called when the server begins to shut down.
     fn begin_to_end(&mut self) -> Result<(), Stopped>;
 
-    /// Returns whether the server has finished all accepted requests. `is_late` means that the shutdown deadline has
-    /// passed; requests that depend on other servers are then ignored.
+    /// Returns whether the server has finished all requests that it accepted before shutdown. If `is_late` is true, the
+    /// shutdown deadline has passed, and requests that depend on other servers are no longer waited for.
     fn is_finished(&self, is_late: bool) -> bool;
 
-    /// Returns whether the disk will contain the whole tree once all transactions in the log are durable. If not,
-    /// unfinished snapshots are abandoned.
+    /// Returns whether the whole tree can be recovered from disk once the transaction log has been flushed. If not, any
+    /// snapshots still being written are abandoned.
     fn has_complete_log(&self) -> bool;
 
     /// Returns whether a snapshot may begin.
@@ -85,8 +85,8 @@ pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
     }));
     let mut held = seat.lock();
     shared.queue.set_shortcut(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
-    // Ignore the result: `Stopped` means that the reason has already been recorded and that no more requests are
-    // acknowledged.
+    // Ignore a `Stopped` error. Its cause has already been recorded, and the server has already stopped acknowledging
+    // requests.
     let _ = serve(shared, &mut held).and_then(|()| finish(shared, held.driver()));
     end(shared, held.driver.take().expect("the driver is taken only here").end());
 }
@@ -99,15 +99,16 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     shared.node_has_ended();
 }
 
-/// Holds the driver. A thread must hold this lock to run a step, that is, to handle a batch of events. The node thread
-/// releases the lock only while waiting for events.
+/// The state that a thread must lock in order to handle a batch of events. It contains the driver, which runs the node.
+/// The node thread holds the lock at all times, except while it is waiting for events.
 struct Seat<D> {
     shared: Arc<Shared>,
     /// `None` once the node thread is shutting down.
     driver: Option<D>,
     /// When the node thread will wake up on its own.
     asleep_until: Millis,
-    /// Whether a step on another thread has failed or panicked. If so, no further steps may run.
+    /// Whether another thread failed or panicked while handling events in place of the node thread. If so, no more
+    /// events may be handled.
     has_failed: bool,
 }
 
@@ -142,7 +143,7 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns the time by which the next step must run, even if no event arrives.
+/// Returns when the event loop must run its next iteration, even if no event arrives.
 fn next_step(driver: &mut impl Driver) -> Millis {
     match driver.host().replies.has_more() {
         true => Millis(0),
@@ -155,9 +156,9 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
-        // Getting the lock is not enough: the node thread may have dequeued earlier events and be about to take the
-        // lock itself. Also leave expired deadlines to the node thread, because it reads pending events before acting
-        // on a deadline.
+        // Handle the event here only if the node thread is asleep. Holding the lock does not prove that: the node
+        // thread may have dequeued earlier events and be about to take the lock. If a timer has expired, also leave the
+        // event to the node thread, which reads all pending events before it acts on a timer.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
@@ -334,7 +335,8 @@ impl Driver for Alone {
                     node.committed(last);
                 }
             }
-            // Ignore these events: `Peer` exists only in an ensemble, and the node thread has already handled the others.
+            // Nothing to do: `Peer` events occur only in an ensemble, and the node thread's event loop has already
+            // handled the other three kinds.
             NodeEvent::Peer(_) | NodeEvent::Inspect(_) | NodeEvent::Restore(_) | NodeEvent::Stop => {}
         }
         Ok(())
@@ -351,8 +353,9 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Tell the node how long other threads kept serving clients while this thread waited for the disk.
-            // Otherwise, the sessions of dead clients would never expire on a slow disk.
+            // Time during which this thread was blocked on the disk still counts toward session timeouts, as long as
+            // other threads were serving clients. Otherwise, the sessions of dead clients would never expire on a slow
+            // disk.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
@@ -509,8 +512,8 @@ impl Host for ServerHost {
         act(&mut replica, &mut watches, &mut self.replies)
     }
 
-    /// Writes the log on this thread if the server is standalone and has no other work. This saves two thread switches.
-    /// Otherwise, the log thread writes it in parallel.
+    /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
+    /// which saves two thread switches. Otherwise, the batch is handed to the log thread, which writes it in parallel.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
         // After a snapshot, the log continues in a new file. At this point, no thread is writing to the current file.
         let first = batch.records().next().map(|(zxid, _)| zxid);
@@ -547,8 +550,8 @@ impl Host for ServerHost {
     }
 
     fn forget_watches(&mut self, conn: ConnId) {
-        // This locks the tree too. Otherwise, clients setting many watches could keep retaking the watch table lock and
-        // starve this thread.
+        // `change` locks the tree as well as the watch table. Without the tree lock, clients that set many watches
+        // could keep reacquiring the watch table's lock and starve this thread.
         self.change(|_, watches, _| watches.remove_connection(conn));
     }
 

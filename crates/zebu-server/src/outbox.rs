@@ -27,9 +27,9 @@ pub(crate) struct Outbox {
     records: Option<Arc<Mutex<Records>>>,
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
-    /// Number of bytes in the current chunk that have not been written yet.
+    /// Number of bytes left in the piece of output that is currently being written to the socket.
     writing: AtomicUsize,
-    /// Whether the current chunk is a value shared with the tree.
+    /// Whether the piece of output being written is node data that is referenced in the tree rather than copied.
     writes_shared: AtomicBool,
     /// Number of bytes that the socket has accepted.
     written: AtomicU64,
@@ -46,9 +46,10 @@ pub(crate) struct Queue {
     /// Number of unsent bytes that are currently counted toward the memory limits. Data shared with the tree is not
     /// included.
     counted: usize,
-    /// Like `counted`, but for data shared with the tree.
+    /// Number of unsent bytes that are node data referenced in the tree rather than copied, as last added to the
+    /// server-wide total.
     counted_shared: usize,
-    /// Number of bytes copied by [`Outbox::push`] since the queue was last empty.
+    /// Number of bytes that [`Outbox::push`] has copied into the queue since the queue was last empty.
     pushed: usize,
 }
 
@@ -132,8 +133,8 @@ pub(crate) enum Flushed {
 /// a long child list would monopolize the thread until the list is complete.
 const WRITTEN_AT_ONCE_MAX: usize = 256 << 10;
 
-/// A reply longer than this counts toward the memory limits immediately. Shorter replies are counted in batches,
-/// because all threads contend for a single counter.
+/// A reply longer than this is added to the server-wide memory count immediately. Shorter replies are added in batches,
+/// to reduce contention on the counter, which all threads share.
 const COUNTED_AT_ONCE_BYTES: usize = 16 << 10;
 
 /// Maximum size of a buffer that is kept for reuse.
@@ -196,9 +197,10 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Appends output that is produced whether or not the client is reading: events, and replies to batched requests.
-    /// Returns how many bytes of such output are waiting, excluding data shared with the tree. A large reply that the
-    /// client is still reading is also excluded, so that an event arriving meanwhile does not close the connection.
+    /// Appends output that keeps coming even if the client stops reading: watch events, and replies to batched
+    /// requests. Returns how many bytes of such output are waiting, not counting node data that is referenced rather
+    /// than copied. The result also leaves out a large reply that the client is still reading, so that a watch event
+    /// arriving meanwhile does not get the connection closed.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -214,8 +216,9 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
-    /// Keeps the reply that was appended after position `mark` if `bytes` of memory are available for it; otherwise
-    /// removes it. Returns whether the reply was kept. After the last reply, call [`Outbox::count`].
+    /// Checks whether there are `bytes` of memory for the reply that was just appended. If not, removes the reply by
+    /// truncating the queue to `mark`, its previous end. Returns whether the reply was kept. Call [`Outbox::count`]
+    /// after the last reply in a series.
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
         if !fits {
@@ -246,9 +249,9 @@ impl Outbox {
         self.queue.lock().counted
     }
 
-    /// Calls `visit` for each unsent value shared with the tree. Returns whether the caller must wake the connection's
-    /// task. A wake-up may be needed because a thread that tries to write during this call backs off, assuming that the
-    /// caller is doing the writing.
+    /// Calls `visit` for each piece of node data that unsent replies reference in the tree. Returns whether the caller
+    /// must wake the connection's task. This can be necessary because the call briefly holds the writer lock: another
+    /// thread that finds the lock taken assumes that the output is being written, and gives up.
     #[must_use]
     pub(crate) fn each_shared(&self, mut visit: impl FnMut(&Value)) -> bool {
         if self.len() == 0 {
@@ -283,8 +286,9 @@ impl Outbox {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// Writes output from the node thread. Whatever the socket does not accept immediately is left to the connection's
-    /// task. So is all TLS output, because encryption is too slow for the node thread.
+    /// Writes output on behalf of the node thread. Anything that the socket does not accept immediately is left for the
+    /// connection's task to write. On a TLS connection, the task writes everything, because encryption would take too
+    /// long on the node thread.
     pub(crate) fn flush_from_node(&self, limits: &Limits) -> Flushed {
         match self.records {
             None => self.flush(limits),

@@ -21,8 +21,8 @@ use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
 /// Maximum number of connections that the node thread writes to after each batch of events. This many writes take a few
-/// milliseconds. A batch contains requests from at most this many clients, so an output backlog always shrinks. Such a
-/// backlog arises, for example, when a node watched by 100,000 clients changes.
+/// milliseconds. The other connections have to wait, for example when a node watched by 100,000 clients changes. Such a
+/// backlog always shrinks, because one batch contains requests from at most this many clients.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Carries out the node thread's decisions about connections: appends output to their outboxes, and remembers which
@@ -31,19 +31,19 @@ pub(crate) struct Replies {
     shared: Arc<Shared>,
     /// Connections that have output to write.
     noted: VecDeque<ConnHandle>,
-    /// Addresses of clients disconnected for not reading their replies. Logging them is deferred until no client is
-    /// waiting for this thread.
+    /// Addresses of clients that were disconnected for not reading their replies. The warnings about them are logged
+    /// later, when no client is waiting for this thread.
     hopeless: Vec<SocketAddr>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
-    /// Zxid of the last applied transaction. Up to date only when a client has just asked for a session or a
-    /// transaction has just been applied.
+    /// Zxid of the last applied transaction. It is refreshed only when a client asks for a session or a transaction is
+    /// applied, so it may be stale at other times.
     last_zxid: Zxid,
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// The most recent consecutive answered requests from one connection. [`Replies::finish_run`] has not yet applied
-    /// them to that connection's shared state.
+    /// The latest series of requests answered for one connection. [`Replies::finish_run`] has yet to update that
+    /// connection's statistics and its count of requests in flight.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush. `sent_bytes` is the length of the last packet.
     sent: u64,
@@ -53,8 +53,8 @@ pub(crate) struct Replies {
     /// Number of writes since the last flush that were not answered because their clients had closed the connections.
     unanswered: u64,
     read_latency: Run,
-    /// Latency of reads that had to wait for an earlier request. These are the same values as in `read_latency`,
-    /// because this thread answers no other reads.
+    /// Latency of reads that had to wait for an earlier request. It holds the same values as `read_latency`, because
+    /// those are the only reads that the node thread answers.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -62,8 +62,8 @@ pub(crate) struct Replies {
     pub(crate) slow: SlowRequests,
 }
 
-/// Consecutive answered requests from one connection. The connection's shared state is updated once per run, because
-/// each update has a measurable cost.
+/// A series of consecutive requests answered for one connection. The connection's counters are updated once for the
+/// whole series, because each update has a measurable cost.
 struct AnsweredRun {
     conn: ConnHandle,
     count: usize,
@@ -128,7 +128,8 @@ impl Outputs<ConnHandle> for Replies {
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
-        // If the connection is paused until all its requests have been answered, `write_out` wakes it.
+        // Add the connection to the list for `write_out`, which wakes it if it was paused until all its requests were
+        // answered.
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push_back(conn.clone());
         }
@@ -138,7 +139,8 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
-        // Count the response now rather than in `write_out`: the connection's own task wakes up and may send it first.
+        // Count the response as sent now rather than in `write_out`, because the connection's own task may wake up and
+        // send it before `write_out` runs.
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
@@ -199,7 +201,8 @@ impl Replies {
     /// handles the event.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // Read the zxid here, because creating a local session does not apply a transaction.
+            // Refresh `last_zxid` for the new session. It is normally set when a transaction is applied, but a local
+            // session is created without one.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {
@@ -274,8 +277,8 @@ impl Replies {
             _ => {
                 self.finish_run();
                 if let Some(session) = conn.session_handle() {
-                    // The client was waiting for this server, so treat its session as alive no matter how long the wait
-                    // was.
+                    // Refresh the session's timeout. The client has been waiting for this reply, so its silence must
+                    // not count against it, however long the wait was.
                     session.touch(self.now);
                 }
                 self.run = Some(AnsweredRun {
@@ -289,7 +292,8 @@ impl Replies {
         }
     }
 
-    /// Counts the last packet as a watch event, unless it was reported as a reply.
+    /// Adds the size of the last packet to the total for watch events. Adds nothing if that packet has already been
+    /// counted as a reply.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);
@@ -308,7 +312,8 @@ impl Replies {
         self.slow.forget_applied();
     }
 
-    /// Updates the connection whose requests were answered last. Their replies are already in its outbox.
+    /// Records the latest series of answered requests in their connection's statistics and in its count of requests in
+    /// flight. The replies themselves are already queued for sending.
     fn finish_run(&mut self) {
         let Some(run) = self.run.take() else { return };
         let AnsweredRun { conn, count, .. } = run;
@@ -357,8 +362,8 @@ impl Replies {
             tracing::warn!(%peer, "closed: the client does not take what is sent to it");
         }
         for at in 0..WRITTEN_AT_ONCE_MAX {
-            // Alternate between the two ends of the list, so that new replies are not stuck behind a long backlog and
-            // the backlog is not starved.
+            // Alternate between the newest and the oldest connection with pending output. New replies then do not wait
+            // behind a long backlog, and the backlog still shrinks.
             let next = match at % 2 {
                 0 => self.noted.pop_back(),
                 _ => self.noted.pop_front(),

@@ -26,9 +26,9 @@ const READS_PER_LOCK: usize = 256;
 /// copy. Requests for longer lists are answered by the connection's own thread, after all earlier replies.
 const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 
-/// Maximum total length of the child lists and ACLs that the node thread copies for one connection's pending requests.
-/// A single read from the socket can return thousands of requests, and the node thread cannot delay their replies.
-/// Without this limit, it might have to close the connection because of too many unsent bytes.
+/// Limit on the total size of the child lists and ACLs that the node thread copies into replies for one connection's
+/// pending requests. A single socket read can bring thousands of requests, and the node thread cannot postpone their
+/// replies. Without this limit, the replies could pile up until the server had to close the connection.
 const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 
 /// The applied state is unlocked after this many bytes have been copied into replies, so that writers do not wait long.
@@ -57,12 +57,13 @@ pub(crate) type Handled = (usize, Flow);
 /// Per-connection request state, kept between socket reads.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Whether the connection has no requests of its own in flight and is waiting for other connections to free up
-    /// shared capacity.
+    /// Whether the connection is paused by a server-wide limit although it has no requests of its own in flight. It can
+    /// continue only when other connections' requests complete.
     waits_for_others: bool,
-    /// Length of the next reply, if it is waiting for memory to become available.
+    /// Length of the next reply, if that reply cannot be queued until more memory is available.
     waits_for_room: Option<usize>,
-    /// Position of the next watch to register. A request with many watches is handled in several steps.
+    /// Where to resume in a request that re-registers watches after a reconnect. A request with many watches is handled
+    /// in several steps.
     next_watch: LostWatchesPosition,
     /// Total length of the child lists and ACLs that the node thread copies for the connection's pending requests.
     node_lists_bytes: u32,
@@ -173,8 +174,8 @@ impl Requests {
 }
 
 impl Turn<'_> {
-    /// Returns what the connection must do next if it has to pause, either because it has too many requests in flight
-    /// or because its client is not reading replies.
+    /// Checks whether the connection must pause, either because too many requests are in flight or because its client
+    /// is not reading replies. Returns `None` if it may continue handling requests.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
         let limits = &self.shared.limits;
         let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted_count;
@@ -189,8 +190,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Keep reading until a complete request has arrived, because the time that a request spends throttled is
-            // measured from then.
+            // The server is throttling requests, but keep reading until one complete request has arrived. Its waiting
+            // time can only be measured from that point.
             return None;
         }
         self.submit();
@@ -201,7 +202,8 @@ impl Turn<'_> {
         // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
         // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
-        // Set `is_paused` again for the statistics, because `pause_if_in_flight` clears it if no request is in flight.
+        // Set `is_paused` so that the statistics show this connection as paused. `pause_if_in_flight` has cleared the
+        // flag if no request is in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
             self.is_throttled = true;
@@ -210,8 +212,8 @@ impl Turn<'_> {
         Some(Flow::Wait)
     }
 
-    /// Handles the next frames: either several reads, several requests for the node thread, or one request of another
-    /// kind.
+    /// Handles the requests at the start of `bytes`. One call answers a series of reads, collects a series of requests
+    /// for the node thread, or handles a single request of another kind.
     fn run(&mut self, bytes: &[u8]) -> Handled {
         let frame = match RequestFrame::first(bytes, self.shared.frame_bytes_max) {
             Ok(Some(frame)) if self.admit_size(frame.bytes()) => frame,
@@ -279,8 +281,9 @@ impl Turn<'_> {
         })
     }
 
-    /// Returns how many bytes of list data the node thread would copy to answer a request. Returns `None` if the
-    /// request is too costly for the node thread; the connection's thread then answers it after all earlier requests.
+    /// Returns how many bytes of child names or ACL entries the node thread would have to copy to answer a request.
+    /// Returns `None` if the request would take the node thread too long. The connection's own thread then answers it,
+    /// once all earlier requests have been answered.
     fn node_cost(&self, frame: &RequestFrame<'_>) -> Option<u32> {
         if is_costly(frame.op) || sets_watches(frame.op) && frame.body.len() > NODE_WATCHES_BYTES_MAX {
             return None;
@@ -310,8 +313,8 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // Close the connection: either there is no leader, or the connection predates the current leader and has lost
-        // its watches.
+        // Close the connection if the server has no leader. Also close it if it was opened before the current leader
+        // was elected, because it has lost its watches.
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
@@ -358,7 +361,8 @@ impl Turn<'_> {
                 Some(path) => {
                     let generation = self.shared.replica.tree_generation();
                     let list = self.shared.long_lists.get(path, generation, self.now);
-                    // If another thread is reading the same list, serve this thread's other connections meanwhile.
+                    // If another thread is reading the same child list, do not block. Retry later, and serve this
+                    // thread's other connections in the meantime.
                     let is_answered = list.listing.try_lock().is_some_and(|mut listing| {
                         replica.read_long_list(watches, &reader, xid, op, body, &mut listing, &mut queue.rope)
                     });
@@ -459,15 +463,17 @@ impl Turn<'_> {
             flow = Flow::Wait;
         }
         if is_unfinished && !self.shared.queue.is_reader_asleep() {
-            // The node thread may be waiting for this CPU. A request that is answered in many steps never blocks, so
-            // the kernel would not switch threads until its next timer tick, which is often 4 ms away.
+            // Yield the CPU, because the node thread may be waiting for it. This thread never blocks while it works
+            // through a long request, so the kernel would otherwise not switch threads until its next timer tick, often
+            // 4 ms away.
             std::thread::yield_now();
         }
         (used, flow)
     }
 
-    /// Collects consecutive requests for the node thread: a write, and the requests after it. `frame` is the first
-    /// request in `bytes`, and `list_bytes` is its [`Self::node_cost`].
+    /// Collects a write and the requests that follow it, to be submitted to the node thread together. `frame` is the
+    /// first request in `bytes`. `list_bytes` is how much list data the node thread must copy to answer that request
+    /// (see [`Self::node_cost`]).
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
         let mut used = 0;
         let mut flow = Flow::Read;
@@ -488,7 +494,7 @@ impl Turn<'_> {
             };
             (frame, list_bytes) = (next, cost);
         }
-        // If a request is too large, the requests before it are still executed.
+        // Submit the collected requests even if the loop ended because a later request was too large.
         self.submitted.extend_from_slice(&bytes[..used]);
         (used, flow)
     }
@@ -536,7 +542,8 @@ impl Turn<'_> {
         self.shared.stats.received.add(count as u64);
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
-        // Subtract the four-byte length prefixes, because the node thread counts frames without them.
+        // Subtract each frame's four-byte length prefix. The node thread leaves the prefixes out when it releases these
+        // bytes, and the two counts must match.
         self.shared.limits.submit(count, frames.len() - 4 * count);
         self.shared.queue.push(NodeEvent::Requests(ClientRequests {
             conn: self.conn.id(),
@@ -559,8 +566,8 @@ fn proves_identity(op: i32) -> bool {
     [OpCode::Auth, OpCode::Sasl].map(OpCode::code).contains(&op)
 }
 
-/// Returns whether a read's cost can grow with the size of the tree, not just with the size of the request or reply. (A
-/// multiRead may not detect that its reply is too large until most of it has been built.)
+/// Returns whether a read operation can take time proportional to the size of the tree, even if its request and reply
+/// are small. This includes `multiRead`, which may build most of a reply before finding that it is too large.
 fn is_costly(op: i32) -> bool {
     [OpCode::GetAllChildrenNumber, OpCode::GetEphemerals, OpCode::MultiRead]
         .map(OpCode::code)

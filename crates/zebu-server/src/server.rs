@@ -97,8 +97,8 @@ impl Server {
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
         let load = || recovery::restore(&store, settings, recent_count);
-        // Clients are normally turned away while the data loads. Skip that for a new data directory, which loads faster
-        // than the thread that turns them away would start.
+        // While the data is loading, a separate thread normally turns away connecting clients. Skip this for a new data
+        // directory, because loading it takes less time than starting that thread.
         let (tree, recovered, recent) = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,
@@ -146,11 +146,12 @@ impl Server {
         shared.certificates.lock().extend(ports.tls.clone());
         shared.stats.startup.load_ms.add(load_ms, 1);
         shared.stats.startup.txns.add(recovered.txns, 1);
-        // Recovery has already logged where the tree differs from the digests in the log, so only count the
-        // differences.
+        // Recovery has already logged any mismatches between the tree and the digests in the transaction log. Here they
+        // only need to be added to the statistics.
         let (divergences, _) = node.divergences();
         shared.leader_stats.divergences.store(divergences, Ordering::Relaxed);
-        // Do not snapshot incomplete data, or it would look complete at the next startup.
+        // Do not write a snapshot if the recovered data may be incomplete. The snapshot would make the data look
+        // complete at the next startup.
         let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
         let start_threads = || -> Result<_, StartError> {
             let start_audit =
@@ -182,8 +183,8 @@ impl Server {
             room: Mutex::new(room),
             metrics_address: None,
         };
-        // Declared after `server` so that it is dropped first: the node thread cannot exit while it is still waiting on
-        // `starting`.
+        // Rebind `starting` after `server`, so that it is dropped first on an error. Dropping `server` waits for the
+        // node thread, which cannot exit while it is still waiting on `starting`.
         let starting = starting;
         if let Some(audit) = &server.shared.audit {
             audit.server(ServerEvent::Started);
@@ -205,8 +206,8 @@ impl Server {
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let [address, secure] = addresses.map(|address| address.map(tracing::field::display));
         if is_distributed {
-            // Do not log "serving" for an ensemble member, which may still be looking for a leader. The node thread
-            // logs that once it is true.
+            // Do not log "serving clients" for an ensemble member, which may still be looking for a leader. The node
+            // thread logs that message once the member really is serving.
             tracing::info!(address, secure, elapsed_ms, "the client port is open");
         } else {
             tracing::info!(address, secure, elapsed_ms, role = %ServerRole::Standalone, "serving clients");

@@ -127,7 +127,7 @@ pub(crate) struct Shared {
     pub(crate) snapshot_requests: SnapshotRequests,
     /// Addresses of the plain and secure client ports; set once the sockets are bound.
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
-    /// The committed configuration, and this server's role in it.
+    /// The committed ensemble configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
     /// The client port requested by a reconfiguration, held here until the code that accepts client connections picks
     /// it up.

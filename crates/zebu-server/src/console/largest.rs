@@ -16,8 +16,8 @@ const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 15;
 /// A subtree is not shown if the largest one is more than this many times its size.
 const RATIO_MAX: u64 = 100;
-/// Number of groups of node slots scanned each time the tree is locked. The tree stores its nodes in groups of about a
-/// thousand slots, so the lock is held for up to a millisecond.
+/// How much of the tree to scan before unlocking it. The tree stores its nodes in groups of about a thousand, and this
+/// is a number of such groups. Scanning them takes up to a millisecond.
 const GROUPS_PER_LOCK: usize = 8;
 
 /// A large subtree.
@@ -46,7 +46,8 @@ pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
     Ok(json!({ "subtrees": subtrees }))
 }
 
-/// Measures all subtrees. Returns `None` if the tree has been replaced in the meantime, or if the server is stopping.
+/// Measures the size of every subtree. Returns `None` if the tree is replaced during the scan, or if the server is
+/// stopping.
 fn measure(shared: &Shared) -> Option<Vec<Large>> {
     let (mut survey, generation) = {
         let replica = shared.replica.read();

@@ -114,8 +114,8 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
     places.iter().map(describe).collect()
 }
 
-/// Describes another member for the console. `leader` is always up to date, but `known`, the state that the member last
-/// reported, can be a second old.
+/// Describes another ensemble member for the console. `known` is the state that this member last reported, and can be a
+/// second old. `leader`, the current leader's id, is always up to date.
 fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<Sid>) -> Value {
     let is_leader = leader == Some(sid);
     let (seen, note) = match known {

@@ -57,8 +57,9 @@ pub(crate) struct Console {
     turns: Arc<Semaphore>,
     /// Handle to the threads that serve clients. Set once those threads have started.
     entrance: OnceLock<Entrance>,
-    /// Addresses of the client port and the secure client port. The admin port listens on all addresses by default, but
-    /// must not expose data to machines that could not read it through a client port.
+    /// Addresses of the client port and the secure client port, used to decide who may read data through the console.
+    /// The console listens on all addresses by default, but must not show data to a machine that cannot reach a client
+    /// port.
     client_ports: Mutex<[Option<SocketAddr>; 2]>,
 }
 
@@ -90,8 +91,8 @@ impl Console {
         *self.client_ports.lock() = addresses;
     }
 
-    /// Returns whether a client can reach the client port, and whether it can reach the secure client port. `is_here`
-    /// means that the client runs on this machine.
+    /// Returns two flags: whether a client can reach the client port, and whether it can reach the secure client port.
+    /// `is_here` is true if the client runs on the same machine as the server.
     fn client_ports_of(&self, is_here: bool) -> [bool; 2] {
         let ports = *self.client_ports.lock();
         ports.map(|port| port.is_some_and(|port| is_here || !port.ip().to_canonical().is_loopback()))

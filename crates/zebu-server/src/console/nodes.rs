@@ -160,8 +160,8 @@ fn page<'a, 'n>(names: &'a mut [&'n str], from: usize, count: usize) -> &'a [&'n
     page
 }
 
-/// Describes one entry in a list of children. A child deleted since the names were read is still listed, but with no
-/// children or data.
+/// Describes one child node for the console's list of children. If the child has been deleted since its name was read,
+/// it is shown as an empty node.
 fn child(tree: &Tree, parent: &str, name: &str, caller: &Caller) -> Option<Value> {
     let separator = if parent == "/" { "" } else { "/" };
     let Some(node) = tree.node(&format!("{parent}{separator}{name}")) else {
@@ -174,8 +174,8 @@ fn child(tree: &Tree, parent: &str, name: &str, caller: &Caller) -> Option<Value
     Some(json!({ "name": name, "children": node.children_count(), "bytes": node.data().len(), "kind": kind }))
 }
 
-/// Names of a node's children, each preceded by its length. The buffers of a long list are shared with other requests
-/// that read the same list.
+/// The names of a node's children, each encoded with a length prefix. If the list is long, concurrent requests for it
+/// share the same buffers.
 #[derive(Default)]
 struct Names(Vec<zebu_proto::Value>);
 

@@ -21,7 +21,8 @@ use crate::shared::Shared;
 
 /// Session timeout to request. The session is closed once the change has been made.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Maximum reply length. A reply to a write contains a path and a stat.
+/// Maximum length of a reply from the server, in bytes. This is ample, because a reply to a write contains only a path
+/// and the node's metadata.
 const REPLY_BYTES_MAX: usize = 1 << 20;
 /// Xid (request number) used for authentication packets.
 const AUTH_XID: Xid = Xid(-4);

@@ -231,8 +231,8 @@ fn node_is_read_only_as_its_acl_permits() {
     }
     let (_, list) = trial.read(NOBODY, "children?path=/&count=9");
     assert_eq!(list["children"][0]["isHidden"], true, "{list}");
-    // The child's ACL is open to everyone, so any client that knows its path can read it. But the list of largest
-    // subtrees hides it from clients that cannot read `/own`.
+    // Anyone who knows the path can read `/own/child`, because its ACL is open. Even so, the list of largest subtrees
+    // must not reveal it to clients that cannot read its parent.
     assert_eq!(trial.read(NOBODY, "node?path=/own/child").0, 200);
     assert_eq!(trial.read_prepared("largest", "subtrees"), Value::Array(Vec::new()));
     let (_, largest) = trial.read(ALICE, "largest");

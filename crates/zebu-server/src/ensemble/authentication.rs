@@ -41,8 +41,8 @@ const TOKEN_BYTES_MAX: usize = 128 << 10;
 const ROUNDS_MAX: u32 = 5;
 /// How long to wait for the peer to start SASL before assuming that it does not use SASL.
 const DETECTION_MAX: Duration = Duration::from_secs(5);
-/// Timeout for the whole authentication exchange, except on connections to a leader. It leaves time to request a
-/// Kerberos ticket from a second KDC if the first does not respond.
+/// Timeout for the whole authentication exchange. It is long enough to try a second Kerberos server (KDC) if the first
+/// does not respond. Connections to a leader use a different timeout.
 const EXCHANGE_MAX: Duration = Duration::from_secs(15);
 
 /// Authenticates this server to other servers, and other servers to this server.
@@ -51,7 +51,8 @@ pub(super) struct Authentication {
     own: Option<ClientLogin>,
     /// Kerberos principal of the other servers.
     service_principal: String,
-    /// Whether Kerberos principals use the host names from reverse DNS instead of those in the server list.
+    /// Whether to canonicalize the host names in Kerberos principals with a reverse DNS lookup. Otherwise, the
+    /// configured host names are used as they are.
     canonicalizes: bool,
     others: ServerLogin,
     is_required: bool,
@@ -107,8 +108,8 @@ fn read(config: &Config) -> Result<JaasFile, AuthenticationError> {
     Ok(crate::sasl::read(&config.sasl, path).map_err(LoginError::from)?)
 }
 
-/// Returns the JAAS sections for outgoing and incoming connections. As in Java ZooKeeper, both are required even if
-/// this server uses only one.
+/// Returns the two sections of the JAAS login file that apply to outgoing and incoming connections. As in Java
+/// ZooKeeper, both must exist even if this server uses only one.
 fn sections<'f>(file: &'f JaasFile, config: &Config) -> Result<(&'f Section, &'f Section), AuthenticationError> {
     let sasl = &config.ensemble.sasl;
     let learner = file.needed_section(&sasl.learner_section)?;

@@ -41,9 +41,9 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs a connection to `port` from a program that is not a ZooKeeper server. Port probes and recently logged
-    /// errors are skipped. Returns `true` if the program may be a server after all, in which case logging the error is
-    /// left to the calling code.
+    /// Logs a warning if `port` received a connection that does not look like ZooKeeper's server protocol. Port probes
+    /// and repeats of a recent warning are not logged. Returns `true` if the kind of program is unknown: it may be a
+    /// server, so the caller must log the error instead.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
@@ -77,7 +77,8 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // The first bytes of three server messages: an initial message, a bare sid, and a FOLLOWERINFO packet.
+            // How real servers begin a connection: with the election port's initial message, with just a server id, or
+            // with a FOLLOWERINFO packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

@@ -17,8 +17,8 @@ use crate::links::transport::Transport;
 
 /// How long to wait for one address to respond before trying the next one in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
-/// Initial retry delay after a connection is refused. The delay doubles with each attempt. A new leader usually opens
-/// its port less than a millisecond after the first attempt.
+/// Initial retry delay after a connection is refused; it doubles with each attempt. It is short because a newly elected
+/// leader usually starts listening within a millisecond of a learner's first attempt.
 const AGAIN_AFTER: Duration = Duration::from_micros(200);
 const AGAIN_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long sent data may remain unacknowledged before the kernel closes the connection.
@@ -104,8 +104,8 @@ pub(super) async fn connect(
         tokio::select! {
             ended = attempts.join_next() => match ended {
                 Some(Ok((place, address, _, Ok(transport)))) => return Ok(Dialled { place, address, transport }),
-                // Schedule the retry for this address now, without waiting for the other addresses: some of them may
-                // never respond.
+                // Schedule a retry for the failed address right away. Do not wait for the attempts on the other
+                // addresses, which may never get a response.
                 Some(Ok((place, address, pause, Err(error)))) if may_pass(&error) && since.elapsed() < patience.again => {
                     attempts.spawn(attempt(place, address, (pause * 2).clamp(AGAIN_AFTER, AGAIN_AFTER_MAX)));
                 }

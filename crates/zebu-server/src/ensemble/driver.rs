@@ -37,7 +37,8 @@ use crate::random::Random;
 use crate::shared::{CurrentMembership, Shared};
 use crate::{leftovers, recovery, snapshots};
 
-/// How long to wait at shutdown for the port tasks to end, counted from when the last data was sent to all learners.
+/// How long shutdown waits for the networking tasks to exit. The wait starts once the remaining data has been sent to
+/// all learners.
 const SHUTDOWN: Duration = Duration::from_millis(200);
 
 /// An ensemble member together with its ports, connections and files. Runs on the node thread.
@@ -91,8 +92,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // Send deferred transactions to passive observers (those that have not forwarded a request recently). Do this
-        // after the other work, because no client is waiting for a reply that depends on them.
+        // Send the transactions that were held back for observers whose clients have not written recently. This comes
+        // after the urgent work, because no client is waiting for these transactions.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -123,7 +124,8 @@ impl Driver for EnsembleDriver {
 }
 
 impl EnsembleDriver {
-    /// Returns the earlier of the member's next deadline and the journal's.
+    /// Returns when the next timer expires. This is either a protocol timer of the ensemble member, or the timer for
+    /// logging a long outage.
     fn timers_deadline(&self) -> Millis {
         let deadline = self.member.deadline();
         let journal = self.outside.journal.deadline();
@@ -174,9 +176,9 @@ impl EnsembleDriver {
                 said,
                 unhandled,
             } => {
-                // If the leader connection is already closed, stop following now rather than after draining the queue.
-                // Otherwise, this server would keep serving clients without a leader. Recent messages are still handled
-                // first, because they may carry replies that clients are waiting for.
+                // If the connection to the leader is closed and these messages are more than a tick old, stop following
+                // now. Working through a backlog of old messages would keep this server serving clients without a
+                // leader. Newer messages are still handled, because clients may be waiting for the replies in them.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
@@ -267,8 +269,8 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in step with this server");
 }
 
-/// The ensemble member's access to the outside world: the disk, the connections to other servers, and the saved
-/// configurations.
+/// Implements the I/O that the ensemble protocol needs: writing to disk, talking to other servers, and saving the
+/// ensemble configuration.
 pub(crate) struct ServerOutside {
     pub(super) host: ServerHost,
     pub(super) sid: Sid,
@@ -279,8 +281,8 @@ pub(crate) struct ServerOutside {
     pub(super) listen_on_all_ips: bool,
     pub(super) protection: Arc<Protection>,
     pub(super) client_port: Arc<Mutex<ClientPort>>,
-    /// The most recently opened port for learners, which may have been closed since. Events not tagged with
-    /// `port_number` come from an earlier port and are ignored.
+    /// The port most recently opened for learners to connect to. It may have been closed since. Each event carries the
+    /// id of the port it came from, and is ignored unless that id equals `port_number`.
     pub(super) port: Option<QuorumPort>,
     pub(super) port_number: u64,
     pub(super) links: Links,
@@ -345,8 +347,8 @@ impl ServerOutside {
         })
     }
 
-    /// Returns the addresses on which to open a port for learners. With `quorumListenOnAllIPs`, the only address is
-    /// `0.0.0.0`, on which the port also accepts IPv6.
+    /// Returns the addresses on which to listen for learners. With `quorumListenOnAllIPs`, the host is `0.0.0.0`, which
+    /// here covers both IPv4 and IPv6.
     fn learner_addresses(&self, port: LearnerPort) -> Vec<HostPort> {
         let quorum = |address: &MemberAddress| match self.listen_on_all_ips {
             true => HostPort::new("0.0.0.0", address.quorum_port),
@@ -606,7 +608,8 @@ impl Outside for ServerOutside {
     }
 
     fn end_links(&mut self) {
-        // Queue all remaining data before closing the port, because its connections accept no more data afterwards.
+        // Queue the remaining packets for the learners first. Once the port is closed, nothing more can be queued on
+        // its connections.
         let mut links = std::mem::take(&mut self.links);
         links.learners.close();
         if let Some(port) = &self.port {

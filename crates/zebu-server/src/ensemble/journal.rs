@@ -18,7 +18,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Creates the journal for a server that started at `now`.
+    /// Creates the logger of ensemble events for a server that started at `now`.
     pub(super) fn new(sid: Sid, now: Millis) -> Self {
         Self {
             sid,
@@ -27,7 +27,8 @@ impl Journal {
         }
     }
 
-    /// Returns when to call [`Journal::report_unserved`] next.
+    /// Returns when [`Journal::report_unserved`] should next log that this server is not serving clients. Returns
+    /// `None` if it is serving them.
     pub(super) fn deadline(&self) -> Option<Millis> {
         self.unserved.as_ref().map(Unserved::tell_at)
     }

@@ -50,9 +50,9 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
-/// Returns the time limits for connecting to one of the servers in `routes`. If there is only one server,
-/// `connectToLearnerMasterLimit` (if set) is the connect timeout, although the learner always gives up after
-/// `initLimit`. An observer with several servers to choose from waits only briefly for each.
+/// Returns the time limits for connecting to one of the servers in `routes`. With a single server, the connect timeout
+/// is `connectToLearnerMasterLimit`, if set; `initLimit` still limits the overall wait. An observer that has several
+/// servers to choose from waits only briefly for each.
 fn patience(config: &Config, routes: &[Route]) -> Patience {
     let limit = config.ensemble.connect_to_learner_master_limit_ticks;
     match limit.filter(|_| routes.len() == 1) {
@@ -137,8 +137,8 @@ impl Task {
             Ok(connected) => connected,
             Err(error) => {
                 tracing::warn!(error, "the leader cannot be reached");
-                // Wait out the minimum pause between attempts. Usually it has already elapsed, because most failed
-                // attempts take longer than that.
+                // Delay reporting the failure, so that connection attempts are not repeated too quickly. Usually no
+                // delay is needed, because the failed attempt itself took long enough.
                 let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
                 return self.tell(PeerEvent::LeaderLost { connection });
             }
@@ -219,9 +219,9 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // This thread may handle proposals and commits itself, but leaves all other messages to the node
-                    // thread. Handling those often blocks on the disk during synchronization, and this thread must keep
-                    // reading.
+                    // Proposals and commits may be handled directly on this thread. All other messages go to the node
+                    // thread, because handling them during synchronization often blocks on the disk, and this thread
+                    // must keep reading from the leader.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),

@@ -26,12 +26,12 @@ const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
-/// An observer counts as passive once it has forwarded no requests for this long. If there are more than
-/// [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred and sent round-robin: see
-/// [`Learners::take_turns`].
+/// An observer that has forwarded no client request for this long is called passive. When there are more than
+/// [`OBSERVERS_SENT_AT_ONCE`] observers, transactions are not sent to the passive ones immediately. Instead,
+/// [`Learners::take_turns`] sends them later, to one observer after another.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of writes to passive observers in one step of the node thread. Each write is called a turn. An idle
-/// server wakes up only when this many turns are due.
+/// Maximum number of socket writes that send deferred transactions to observers in one iteration of the node thread's
+/// loop. These writes are rate-limited, and an idle server sleeps until the limit allows this many.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -41,14 +41,14 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The passive observer that was most recently sent its deferred transactions, and when they were sent.
+    /// The last observer whose deferred transactions were sent, and when. The round-robin continues from this observer.
     last_turn: Option<(LearnerId, Millis)>,
-    /// Whether any passive observer may still have deferred transactions waiting to be sent.
+    /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
 }
 
-/// Packet streams shared between learners: one for followers and one for observers. A learner usually receives every
-/// packet in its stream, so one queue entry can refer to many packets.
+/// Two streams of encoded packets, one shared by all followers and one by all observers. A learner usually receives
+/// every packet in its stream, so a single entry in its send queue can refer to a long range of packets.
 #[derive(Default)]
 struct Broadcasts {
     /// PROPOSAL and COMMIT packets.
@@ -59,7 +59,8 @@ struct Broadcasts {
 
 struct Learner {
     link: Arc<Link>,
-    /// The range of shared packets that is queued for this learner but has not been passed to its link yet.
+    /// Packets from a shared stream that are meant for this learner, but have not been added to its connection's send
+    /// queue yet.
     section: Option<Section>,
     /// Whether the last transaction was sent to the learner as an INFORM packet, which means that the learner is an
     /// observer.
@@ -84,8 +85,8 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// Only transactions that an earlier flush deferred because this observer has not forwarded a request recently.
-    /// `take_turns` sends them.
+    /// The queue holds only transactions that were deferred because this observer has not forwarded a client request
+    /// recently. `take_turns` sends them later.
     Deferred,
     /// Only transactions for an observer. These are not urgent, because observers are never part of a quorum.
     Informs,
@@ -130,8 +131,8 @@ impl Broadcasts {
         }
     }
 
-    /// Moves the shared packets in `section` into their stream's chunk, where links can read them, and queues them on
-    /// `link`.
+    /// Queues `section`, a range of packets from a shared stream, on the connection `link`. First makes sure that the
+    /// stream has made those packets readable.
     fn hand_over(&mut self, link: &Link, section: Section) {
         self.proposals.seal_for(&section);
         self.informs.seal_for(&section);
@@ -223,8 +224,9 @@ impl Learners {
         }
     }
 
-    /// Returns the link of a learner that is about to be sent transactions from the log. Before reading the log, the
-    /// caller must wait for the link to drain, including the packets of the next flush: see [`Link::drained`].
+    /// Returns the connection to a learner that is about to be sent transactions from the log. Before reading the log,
+    /// the caller must call [`Link::drained`], which waits until the next flush has happened and all queued packets
+    /// have been sent.
     pub(super) fn read_log(&mut self, id: LearnerId) -> Option<Arc<Link>> {
         let learner = self.links.get_mut(&id)?;
         learner.news = News::Other;
@@ -272,9 +274,9 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Sends deferred transactions to passive observers (those that have not forwarded a request recently),
-    /// round-robin, at a rate of one observer per millisecond. This costs at most 1,000 socket writes per second, no
-    /// matter how many observers there are. No reply is delayed, because none of their clients is writing.
+    /// Sends the transactions that were deferred for observers that have not forwarded a client request recently.
+    /// Serves one observer per millisecond, round-robin, so this costs at most 1,000 socket writes per second however
+    /// many observers there are. The delay holds up no replies, because the clients of these observers are not writing.
     pub(super) fn take_turns(&mut self, now: Millis) {
         let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
         let mut turns = due.min(TURNS_AT_ONCE);
@@ -301,7 +303,8 @@ impl Learners {
         self.has_turns.then(|| last.plus(TURNS_AT_ONCE))
     }
 
-    /// Closes connections, largest backlog first, until the shared packets use at most `bytes_max` bytes of memory.
+    /// Disconnects the slowest observers (if `is_observer`) or followers, one at a time, until the packets buffered for
+    /// that group use at most `bytes_max` bytes of memory.
     fn close_slowest(&mut self, is_observer: bool, bytes_max: usize) {
         let broadcast = self.broadcasts.stream(is_observer);
         while broadcast.held() > bytes_max {
@@ -333,7 +336,8 @@ impl Learner {
         }
     }
 
-    /// Passes this learner's pending shared packets to its link. The caller must then flush the link.
+    /// Adds this learner's pending packets from the shared stream to its connection's send queue. The caller must then
+    /// flush the connection.
     fn hand_over(&mut self, broadcasts: &mut Broadcasts) {
         if let Some(section) = self.section.take() {
             broadcasts.hand_over(&self.link, section);
@@ -438,7 +442,8 @@ mod tests {
         assert_eq!(sent(&learners), [1, 1, 1, 0, 0], "no time has passed");
         learners.take_turns(NOW.plus(1));
         assert_eq!(sent(&learners), [1, 1, 1, 2, 0]);
-        // No further events arrive, so the remaining observers get their transactions only as the deadlines expire.
+        // With no further events, the remaining observers get their transactions only when the timer for deferred sends
+        // fires.
         let mut rounds = Vec::new();
         while let Some(deadline) = learners.deadline() {
             learners.take_turns(deadline);

@@ -15,7 +15,8 @@ const BACKLOG: i32 = 128;
 pub(super) struct Opened {
     /// The listening sockets, each with the address that was requested.
     pub(super) listeners: Vec<(SocketAddr, TcpListener)>,
-    /// One error per host name that could not be bound at all, and one per address already in use by another process.
+    /// The bind errors. There is one for each address that is already in use, and one for each host name for which no
+    /// address could be bound.
     pub(super) failures: Vec<io::Error>,
 }
 
@@ -117,8 +118,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_is_open_at_each_address_of_its_name_that_the_machine_has() {
-        // This address is reserved for documentation, so it is not assigned to any machine. The list below also
-        // contains a duplicate loopback address.
+        // `192.0.2.1` is reserved for documentation, so no machine can bind it. The test also lists one loopback
+        // address twice.
         let nobodys = IpAddr::from([192, 0, 2, 1]);
         let place = place(&[LOOPBACK[0], nobodys, LOOPBACK[1], LOOPBACK[1]]);
         let port = place.0.port;

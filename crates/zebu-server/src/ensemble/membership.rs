@@ -80,7 +80,8 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
     }
 }
 
-/// Picks one of a host name's addresses, using the same rule as the configuration loader.
+/// Chooses which of a host name's IP addresses to listen on. The choice is the same as when the configuration file is
+/// loaded.
 fn listen_at(addresses: &[SocketAddr], port: u16) -> Listen {
     let addresses: Vec<IpAddr> = addresses.iter().map(SocketAddr::ip).collect();
     Listen {
@@ -89,7 +90,7 @@ fn listen_at(addresses: &[SocketAddr], port: u16) -> Listen {
     }
 }
 
-/// Returns the election addresses of every member in any known server list.
+/// Returns each member's election addresses, collected from all ensemble configurations that this server knows about.
 pub(super) fn election_addresses(members: &Members) -> BTreeMap<Sid, Vec<HostPort>> {
     let mut known: BTreeMap<Sid, Vec<HostPort>> = BTreeMap::new();
     for (sid, member) in members.known().flat_map(|config| &config.members) {

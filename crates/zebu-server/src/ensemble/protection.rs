@@ -108,8 +108,8 @@ impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
     pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // A program that starts a TLS handshake or SASL may be a server, because port probes do neither. `received`
-            // is of no use here: the SASL packets have already been removed from it.
+            // A program that starts a TLS handshake or a SASL exchange may be a real server, because port probes do
+            // neither. Do not judge it by `received`, from which the SASL packets have already been removed.
             Self::Tls(_) | Self::Slow(_) => CallerKind::Unknown,
             Self::Unauthenticated(Unauthenticated::Missing | Unauthenticated::Closed | Unauthenticated::Io(_)) => {
                 CallerKind::judge(received)
@@ -134,8 +134,8 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
     let tls = &config.ensemble.tls;
     let lacks_key = !tls.enabled && tls.settings.key_store.is_none();
     if tls.port_unification && lacks_key {
-        // With these settings, no other server can connect with TLS. Only log a warning, because Java ZooKeeper has the
-        // same limitation and starts anyway.
+        // Without a key store, this server cannot accept TLS from other servers. This is only a warning, because Java
+        // ZooKeeper also starts with such a configuration.
         tracing::warn!("no other server can connect with TLS: portUnification=true needs ssl.quorum.keyStore.location");
     }
     if !tls.accepts_tls() || lacks_key {

@@ -338,7 +338,8 @@ impl Learner {
         }
     }
 
-    /// Closes the link when the port is closed. Never returns, because the link still has to send its remaining data.
+    /// Waits for the quorum port to close, then starts closing this learner's connection. Never returns, so that the
+    /// connection's task keeps running and sends the remaining data.
     async fn close_with_port(&self, mut closed: watch::Receiver<()>) {
         let _ = closed.changed().await;
         self.link.close();

@@ -154,8 +154,8 @@ fn what_a_leader_prepares_last_belongs_to_its_history() {
     client.send(op::CREATE, &create("/last", b"", 0));
     let shared = &leader_of_now.shared;
     until("the write is in the queue", || shared.limits.outstanding() == 1);
-    // Queue the second pause before the first one ends, so that the node handles the write and the second pause in one
-    // batch.
+    // Request a second pause before the first one ends. The node thread then handles the write and pauses again within
+    // the same batch of events.
     let second_nap = nap(leader_of_now);
     drop(first_nap.end);
     second_nap.has_begun.recv().unwrap();
@@ -187,7 +187,8 @@ fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
     let nap = voters.disks[leads].stall();
     let shared = &voters.servers[leads].shared;
     let since = shared.clock.mono();
-    // Keep writing for longer than followers wait for a silent leader.
+    // Keep writing for twice `syncLimit`. If the blocked disk had silenced the leader, the followers would have given
+    // up on it by then.
     for number in 0.. {
         for (client, name) in clients.iter_mut().zip(["a", "b"]) {
             client.create(&format!("/{name}{number}"), b"", 0);
@@ -201,8 +202,8 @@ fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
     voters.stop();
 }
 
-/// A follower must report that its tree differs from the leader's even while messages keep arriving from the leader.
-/// The report therefore cannot be left to the code that runs when the leader goes silent.
+/// A follower whose tree differs from the leader's must report this while it is still following. It must not wait until
+/// the leader stops sending messages.
 #[test]
 fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     let voters = Voters::start(2);

@@ -11,18 +11,20 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Size in bytes above which a chunk is full. A stalled link stores one packet range ([`Section`]) per unsent chunk, so
-/// chunks should be much larger than a `Section` value, but much smaller than the limit on unsent bytes.
+/// Shared packets are stored in chunks, and a chunk is full once it exceeds this many bytes. A stalled connection keeps
+/// one [`Section`] (a reference to a range of packets) for each unsent chunk. Chunks should therefore be much larger
+/// than a `Section`, but much smaller than the limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
-/// If a full chunk consists of more buffers than this, they are merged into one.
+/// Maximum number of separate buffers in a full chunk of packets. If there are more, they are merged into one.
 const PARTS_KEPT_MAX: usize = 16;
 
 /// A stream of packets that several links share. The stream is stored in chunks. Each chunk is freed once no queue
 /// refers to it.
 pub(crate) struct Broadcast {
     chunk: Arc<Chunk>,
-    /// Encoded packets that have not been moved to the chunk yet. `open_at` is their offset in the chunk.
+    /// Newly encoded packets that connections cannot read yet. They will be appended to the current chunk at offset
+    /// `open_at`.
     open: BytesMut,
     open_at: usize,
     /// Type and zxid of the last packet. If another learner receives the same packet, the encoded bytes are reused.
@@ -94,9 +96,9 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Extends the packet range in `section` to include the stream's last packet. If that packet does not directly
-    /// follow the range, starts a new range and returns the previous one. Call [`Broadcast::seal_for`] before reading
-    /// the packets of a range.
+    /// Adds the most recently appended packet to `section`, a range of consecutive packets. If the packet does not
+    /// directly follow that range, starts a new range and returns the old one. Call [`Broadcast::seal_for`] before
+    /// reading the packets in a range.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -114,15 +116,15 @@ impl Broadcast {
         })
     }
 
-    /// Ensures that the packets in `section` have been moved to the chunk, where links can read them. Does nothing if
-    /// they belong to another stream.
+    /// Makes the packets in the range `section` readable by connections, if they are not already. Does nothing if the
+    /// range belongs to another stream.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();
         }
     }
 
-    /// Moves all appended packets to the chunk, where links can read them.
+    /// Makes all newly encoded packets readable by connections, by moving them into the stream's current chunk.
     fn seal(&mut self) {
         if self.open.is_empty() {
             return;
@@ -164,18 +166,18 @@ impl Section {
         self.packets
     }
 
-    /// Returns whether `next` starts where this section ends, in the same chunk.
+    /// Returns whether the packet range `next` directly follows this one in the same chunk of the stream.
     pub(crate) fn is_right_before(&self, next: &Self) -> bool {
         self.range.end == next.range.start && Arc::ptr_eq(&self.chunk, &next.chunk)
     }
 
-    /// Extends this section to the end of `next`, which must directly follow it.
+    /// Extends this packet range to include `next`, which must directly follow it.
     pub(crate) const fn extend(&mut self, next: &Self) {
         self.range.end = next.range.end;
         self.packets.extend(next.packets);
     }
 
-    /// Appends the bytes of this section to `out` without copying them.
+    /// Appends the encoded packets in this range to `out` without copying them.
     pub(crate) fn read(&self, out: &mut impl Extend<Bytes>) {
         let parts = self.chunk.parts.lock();
         let first = parts.partition_point(|(end, _)| *end <= self.range.start);

@@ -15,7 +15,7 @@ pub(crate) enum ElectionEvent {
         from: Sid,
         notification: Received,
     },
-    /// The election port has gained a connection to the given server, after having none.
+    /// The election port is now connected to the given server, and was not before.
     Reachable(Sid),
     /// The port failed to connect to the given server and has no other connection to it. It keeps retrying as long as
     /// there is a frame to send.
@@ -24,7 +24,7 @@ pub(crate) enum ElectionEvent {
     Panicked,
 }
 
-/// A received [`Notification`] that owns its data.
+/// An election message ([`Notification`]) received from another server. It owns its data instead of borrowing it.
 ///
 /// The number of live `Received` values per peer is limited. At the limit, the election port stops reading from the
 /// peer until one is dropped.

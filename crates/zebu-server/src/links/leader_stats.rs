@@ -34,7 +34,7 @@ pub(crate) struct LeaderStats {
     proposals: Mutex<Sizes>,
     /// The server from which this learner receives transactions: the leader or, for an observer, possibly a follower.
     pub(crate) master: AtomicI64,
-    /// Number of transactions at which this server's tree was found to differ from the leader's.
+    /// Number of times that this server's tree was found to differ from the leader's after applying a transaction.
     pub(crate) divergences: AtomicU64,
 }
 

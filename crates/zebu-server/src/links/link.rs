@@ -25,8 +25,9 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per link, excluding packets shared with other links. A learner forwards its clients'
-/// requests, so this must exceed the in-flight request limit (256 MiB, see `limits.rs`).
+/// Maximum number of unsent bytes per connection, excluding packets shared with other connections. A learner forwards
+/// all its clients' writes over one connection, so this must exceed the limit on requests in flight (256 MiB, see
+/// `limits.rs`).
 const OWN_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -79,11 +80,11 @@ struct Queue {
     /// Bytes to send before `pieces`.
     front: Parts,
     pieces: VecDeque<Piece>,
-    /// Total size of `front` and `pieces` in bytes, excluding tree snapshots.
+    /// Total size of all queued packets (in `front` and `pieces`), in bytes. Tree snapshots are not counted.
     bytes: usize,
     packets: Outgoing,
     is_over: bool,
-    /// Whether more packets will be queued before the next flush.
+    /// Whether the node thread has announced that it is about to queue more packets and flush them.
     awaits_flush: bool,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
@@ -133,7 +134,8 @@ impl Buf for Parts {
 /// A captured tree to send to a learner.
 pub(crate) struct TreeSource {
     pub(crate) capture: Capture,
-    /// The tree's generation when the point-in-time view in `capture` was taken: see [`Applied::tree_generation`].
+    /// Identifies the tree from which the point-in-time view in `capture` was taken. [`Applied::tree_generation`]
+    /// returns a different number once that tree has been replaced.
     pub(crate) generation: u64,
 }
 
@@ -150,8 +152,9 @@ impl Unhandled {
         self.link.sid()
     }
 
-    /// Returns whether these bytes should be skipped because the connection is closed and they were read more than
-    /// `patience` ago. Skipping them lets the node notice the disconnect without first handling every queued message.
+    /// Returns whether these received messages are stale: the connection is closed, and they arrived more than
+    /// `patience` ago. Skipping stale messages lets the node thread notice the disconnect without first working through
+    /// its backlog.
     pub(crate) fn is_outdated(&self, patience: Duration) -> bool {
         self.read.elapsed() > patience && self.link.queue.lock().is_closed
     }
@@ -175,8 +178,8 @@ impl Queue {
         self.is_over || self.is_empty() && !self.is_sending && !self.awaits_flush
     }
 
-    /// Moves data from `pieces` to `front` until `front` is large enough for one write, or until the next element is a
-    /// tree.
+    /// Moves queued packets from `pieces` into the write buffer, `front`. Stops when there is enough data for one
+    /// socket write, or when the next item is a tree snapshot.
     fn fill_front(&mut self) {
         let mut bytes = self.front.remaining();
         while bytes < WRITE_BYTES
@@ -338,8 +341,8 @@ impl Link {
         self.queue.lock().is_sending
     }
 
-    /// Announces that more packets will be queued before the next flush. [`Link::drained`] then does not return before
-    /// that flush.
+    /// Announces that more packets are about to be queued and flushed. Until that flush, [`Link::drained`] keeps
+    /// waiting even if the queue is empty.
     pub(crate) fn expect_flush(&self) {
         self.queue.lock().awaits_flush = true;
     }
@@ -351,8 +354,8 @@ impl Link {
         }
     }
 
-    /// Reads the next part of the transaction log for the learner. `open` creates a new reader if the existing reader
-    /// is at a different position.
+    /// Reads the next batch of transactions from the log for the learner. Reuses the previous log reader if it stopped
+    /// at the requested position; otherwise, calls `open` to create a new one.
     pub(crate) fn read_log(
         &self,
         read: &LogRead,
@@ -403,8 +406,8 @@ impl Link {
         let mut queue = self.queue.lock();
         if queue.is_closed {
             drop(queue);
-            // The connection's task normally releases the capture (the point-in-time view of the tree), but that task
-            // has already ended.
+            // Release the point-in-time view of the tree here. The connection's task would normally do so, but it has
+            // already ended.
             end_capture(applied, &source);
         } else {
             queue.pieces.push_back(Piece::Tree(source));
@@ -416,8 +419,8 @@ impl Link {
         let mut queue = self.queue.lock();
         queue.is_over = true;
         queue.front = Parts::default();
-        // Keep the trees in the queue, because only the connection's task can release their captures (point-in-time
-        // views).
+        // Keep any queued tree snapshots. Each holds a point-in-time view of the tree, which only the connection's task
+        // can release.
         queue.pieces.retain(|piece| matches!(piece, Piece::Tree(_)));
         queue.bytes = 0;
         queue.packets.clear();
@@ -436,8 +439,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until the connection must be closed regardless of unsent data. This happens [`CLOSING_MAX`] after a call
-    /// to [`Link::close`] or, for a TLS connection, immediately after a call to `abandon`.
+    /// Waits until the connection must be closed even if some data is still unsent. That is [`CLOSING_MAX`] after a
+    /// call to [`Link::close`]. On a TLS connection, a call to `abandon` also ends the wait immediately.
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;
@@ -459,7 +462,7 @@ impl Link {
         self.has_moved.store(true, Ordering::Relaxed);
     }
 
-    /// Clears the flag set by [`Link::moved`], and returns whether it was set.
+    /// Returns whether a tree transfer has made progress since the last call. [`Link::moved`] records such progress.
     pub(crate) fn take_progress(&self) -> bool {
         self.has_moved.swap(false, Ordering::Relaxed)
     }
@@ -565,8 +568,8 @@ impl Link {
     }
 }
 
-/// The capture (point-in-time view) of a tree that is being sent. Dropping this value releases the capture, even if the
-/// task is cancelled.
+/// A point-in-time view of the tree that is being sent to a learner. Dropping this value releases the view, even if the
+/// sending task is cancelled.
 struct ActiveCapture<'s> {
     source: TreeSource,
     applied: &'s Applied,
@@ -583,7 +586,8 @@ fn end_capture(applied: &Applied, source: &TreeSource) {
         let mut replica = applied.write();
         (applied.tree_generation() == source.generation).then(|| replica.tree_mut().end_capture(&source.capture))
     };
-    // Free the old nodes only after the lock is released, because freeing a million nodes takes a while.
+    // Free the old node versions that were kept for the snapshot. Do this after unlocking the tree, because freeing a
+    // million nodes takes a while.
     drop(leftovers);
 }
 

@@ -61,11 +61,12 @@ pub(crate) struct Outgoing {
     waiting: u64,
     sent: u64,
     last_zxid: i64,
-    /// The batches currently being written, each with its unsent byte count and its packets.
+    /// The batches of packets that are being written to the socket, each with the number of bytes still to be written.
     writing: VecDeque<(usize, Packets)>,
-    /// The statistics in which measurements of this learner's queue are recorded.
+    /// Where to record the statistics about this learner's send queue.
     measured: Option<Arc<LearnerQueue>>,
-    /// The packet being timed: how many packets remain in the queue up to and including it, and when it was queued.
+    /// The packet whose wait time is being measured: its position in the queue, counting from 1, and when it was
+    /// queued.
     marked: Option<(u64, Instant)>,
     /// Number of packets queued since a packet was last selected for timing.
     unmarked: u64,
@@ -162,7 +163,8 @@ impl Outgoing {
         self.last_zxid = NO_ZXID;
     }
 
-    /// Returns these statistics combined with the given receive counts.
+    /// Returns the connection's packet statistics. The caller supplies the number of packets received, and how many of
+    /// those were client requests.
     pub(crate) const fn traffic(&self, received: u64, requests: u64) -> Traffic {
         Traffic {
             waiting: self.waiting,

@@ -17,7 +17,8 @@ enum Labels {
     Server,
 }
 
-/// The exported metrics. Each entry gives the name, the metrics table row that supplies the value, and the labels.
+/// The metrics exported under JMX names. Each entry holds the exported name, the name of the zebu metric that supplies
+/// its value, and its labels.
 const NAMES: [(&str, &str, Labels); 11] = [
     ("zookeeper_quorumsize", "quorum_size", Labels::Nothing),
     ("zookeeper_numaliveconnections", "num_alive_connections", Labels::Server),

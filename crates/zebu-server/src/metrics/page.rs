@@ -23,7 +23,8 @@ pub(crate) struct Wanted {
 /// A sample label, as a name and a value.
 pub(super) type Label<'a> = (&'static str, &'a str);
 
-/// Name of the label whose value is a top-level node or a server id.
+/// Name of the Prometheus label that tells apart the samples of one metric. Its value is the name of a top-level node,
+/// or a server id.
 const KEY: &str = "key";
 
 /// Metric type.
@@ -92,7 +93,8 @@ impl Page<'_> {
         });
     }
 
-    /// Returns the indexes in [`SHARES`] of the quantiles that a detailed summary reports.
+    /// Returns which quantiles a detailed summary metric reports, as indexes into [`SHARES`]. They depend on the
+    /// ZooKeeper release whose metric names are in use.
     const fn shares(&self) -> [usize; 3] {
         match self.wanted.names {
             MetricNames::Release39 => [0, 1, 3],

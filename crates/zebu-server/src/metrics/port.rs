@@ -183,7 +183,8 @@ impl Metrics {
                     false => response,
                 }
             }
-            // In-memory compression cannot fail, so the cause must be a panic, which has already been reported.
+            // Rendering the page must have panicked, because compressing it in memory cannot fail. The panic has
+            // already been logged.
             Ok(Err(_)) | Err(_) => Response::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 PLAIN,

@@ -28,8 +28,9 @@ struct Marked {
     acknowledged: Vec<i64>,
 }
 
-/// Measures how long requests and transactions wait. Uses the start time of the node thread's current step, to avoid
-/// reading the clock for each one. Publishes the measurements to [`ServerStats`] at most once per millisecond.
+/// Measures how long requests and transactions wait. To avoid reading the clock for each one, it uses the time at which
+/// the node thread began its current batch of events. The measurements are published to [`ServerStats`] at most once
+/// per millisecond.
 pub(crate) struct NodeTimes {
     /// Start time of the current step.
     began: Now,
@@ -43,7 +44,7 @@ pub(crate) struct NodeTimes {
     connecting_since: Option<Millis>,
     queue: Run,
     taken: Run,
-    /// Number of requests taken from the queue in the current step.
+    /// Number of requests that the node thread has dequeued in the current iteration of its event loop.
     taken_now: u64,
     applied: Run,
     /// Number of transactions applied since the server started.
@@ -207,8 +208,8 @@ impl NodeTimes {
         }
     }
 
-    /// Records that a batch of transactions is about to be written to the log. On a standalone server, also starts
-    /// tracking them, because they have only just been prepared.
+    /// Records that a batch of transactions is about to be written to the log. A standalone server also starts timing
+    /// the transactions here, because it has only just created them.
     pub(crate) fn log_begins(&mut self, stats: &ServerStats, batch: &LogBatch, is_distributed: bool) {
         if !is_distributed {
             self.txns.add(batch.records(), None, |_| {});
@@ -263,7 +264,8 @@ impl NodeTimes {
         self.readers.add(&stats.node.readers_us, micros);
     }
 
-    /// Records the end of a node thread step. Adds the collected measurements to `stats` at most once per millisecond.
+    /// Records the end of one iteration of the node thread's event loop. Adds the collected measurements to `stats` at
+    /// most once per millisecond.
     pub(crate) fn end(&mut self, stats: &ServerStats) {
         match std::mem::take(&mut self.taken_now) {
             0 => {}

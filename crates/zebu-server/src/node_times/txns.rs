@@ -7,8 +7,8 @@ use zebu_proto::{WallMillis, Zxid};
 /// Maximum length of the in-flight transaction queue. When it is full, the oldest transactions go unmeasured. Usually,
 /// one entry is added per millisecond.
 const PORTIONS_MAX: usize = 4096;
-/// The time at which a transaction was prepared is read from only one in this many transactions, because reading it
-/// from every one has a measurable cost. The transactions in between reuse the last timestamp read.
+/// Only one in this many transactions has its timestamp decoded, because decoding all of them has a measurable cost.
+/// The transactions in between are assumed to have the same timestamp.
 const TXNS_PER_TIME: usize = 32;
 /// Byte offset of the timestamp in a serialized transaction. It follows the session, the cxid and the zxid.
 const TIME_AT: usize = 20;
@@ -41,15 +41,17 @@ pub(super) struct Portion {
 #[derive(Default)]
 pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
-    /// Number of entries that have been removed from the front of `portions`.
+    /// Number of transaction groups that have been removed from the front of the `portions` queue.
     removed: usize,
-    /// For each stage, how many entries in `portions` have reached it, including entries since removed.
+    /// For each processing stage, the number of transaction groups that have reached it. This includes groups that have
+    /// since been removed from `portions`.
     reached: [usize; 4],
 }
 
 impl TxnsInFlight {
-    /// Appends the transactions that follow those of the previous call, grouping them by the time they were prepared.
-    /// Calls `measure` for each new group ([`Portion`]). `arrived` is `None` for transactions prepared on this server.
+    /// Starts tracking `txns`, which must follow the transactions already tracked. Groups them by timestamp, and calls
+    /// `measure` for each new group ([`Portion`]). `arrived` is when they were received from the leader, or `None` if
+    /// this server created them.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,

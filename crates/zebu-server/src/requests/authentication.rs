@@ -39,7 +39,7 @@ impl Requests {
     }
 }
 
-/// Queues the reply to a connection-level packet, such as an auth or SASL request.
+/// Queues the reply to a request that concerns the connection itself, such as an auth or SASL request.
 fn reply(shared: &Shared, conn: &Conn, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
     shared.stats.sent.add(1);
     let mut queue = conn.outbox.lock();
@@ -134,8 +134,8 @@ impl Turn<'_> {
             self.reply_token(frame.xid, None);
             return (used, Flow::Read);
         };
-        // Keep the exchange after it has finished: it refuses all further tokens, so a connection can authenticate only
-        // once.
+        // Reuse the connection's SASL exchange even if it has finished. A finished exchange refuses all further tokens,
+        // so a connection can authenticate only once.
         let login = self.state.login.get_or_insert_with(|| {
             let exchange = sasl.exchange();
             Box::new(Login {

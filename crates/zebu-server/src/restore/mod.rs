@@ -27,12 +27,13 @@ mod steps;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
-/// Maximum number of steps in flight to the node thread (`STEPS_AHEAD`), and minimum number of changes per step
-/// (`STEP_CHANGES`). The node thread handles that many changes in a few milliseconds.
+/// Changes are sent to the node thread in batches, called steps. The restore pauses while more than `STEPS_AHEAD` steps
+/// are unfinished. A step is full once it has `STEP_CHANGES` changes, which the node thread handles in a few
+/// milliseconds.
 const STEPS_AHEAD: usize = 4;
 const STEP_CHANGES: usize = 256;
-/// Maximum number of bytes that one step writes. The data in flight therefore stays far below the backlog at which a
-/// leader disconnects its followers.
+/// A batch of changes is full once it contains this many bytes of node data. This keeps the data in flight far below
+/// the backlog at which a leader disconnects its followers.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes have expired in the
 /// meantime.
@@ -117,7 +118,7 @@ struct Work<'a> {
     shared: &'a Shared,
     restoration: Restoration,
     restored: Restored,
-    /// The steps that the node thread has not completed yet, oldest first.
+    /// One completion signal for each batch of changes that the node thread has not finished yet, oldest first.
     in_flight: VecDeque<Receiver<()>>,
 }
 
@@ -161,7 +162,7 @@ impl Work<'_> {
         Err(RestoreError::Interrupted("nodes expire as fast as they are created"))
     }
 
-    /// Applies the changes found by the last comparison.
+    /// Changes the tree to match the snapshot, based on the latest comparison of the two. Deletions are applied first.
     fn change(&mut self) -> Result<(), RestoreError> {
         loop {
             let changes = self.restoration.next_deletions(self.shared.replica.read().tree());
@@ -224,7 +225,8 @@ impl Work<'_> {
         Ok(self.restoration.difference())
     }
 
-    /// Sends a step to the node thread. Waits while too many steps are in flight.
+    /// Sends one step of the restore, such as a batch of changes, to the node thread. Blocks while too many earlier
+    /// steps are unfinished.
     fn submit(&mut self, step: RestoreStep) -> Result<(), RestoreError> {
         let (done, is_done) = sync_channel(1);
         self.in_flight.push_back(is_done);

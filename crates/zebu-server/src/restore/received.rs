@@ -20,10 +20,11 @@ use crate::shared::Shared;
 const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
-/// Zxid used in the received snapshot's file name. Any zxid would do, because no log follows the snapshot. With 0, the
-/// store treats an incomplete snapshot as the start of a new database.
+/// Zxid used in the received snapshot's file name. The value does not affect the result, because there is no
+/// transaction log to replay. With 0, the storage layer treats an incomplete snapshot as the start of a new database.
 const ZXID: Zxid = Zxid::ZERO;
-/// Free disk space required on top of the reserve before writing each chunk of the snapshot, in bytes.
+/// The next piece of an incoming snapshot is written only if the disk has this many bytes free in addition to its
+/// reserved space.
 const PORTION_BYTES: u64 = 1 << 20;
 
 /// Receives a snapshot in chunks from the `portions` channel, and returns its tree. `None` marks the end of the

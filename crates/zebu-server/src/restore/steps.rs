@@ -6,12 +6,13 @@ use zebu_proto::Zxid;
 
 use crate::events::ServerNode;
 
-/// Restore steps whose transactions have not been applied yet.
+/// The steps of a restore from a snapshot whose transactions have not been applied to the tree yet.
 #[derive(Default)]
 pub(crate) struct RestoreSteps(Vec<(Zxid, SyncSender<()>)>);
 
 impl RestoreSteps {
-    /// Adds a step. `last` is the step's last transaction, or `None` if the node rejected the step.
+    /// Starts tracking a restore step (one batch of changes). `last` is the zxid of its last transaction, or `None` if
+    /// the node rejected the step.
     pub(crate) fn add(&mut self, last: Option<Zxid>, done: SyncSender<()>) {
         self.0.extend(last.map(|last| (last, done)));
     }

@@ -17,7 +17,8 @@ use crate::config::Config;
 
 mod spans;
 
-/// Maximum number of slow requests logged per interval. Beyond that, only a count is logged.
+/// Maximum number of slow requests that are logged individually in each period of `INTERVAL_MS`. For the rest, only
+/// their number is logged.
 const LINES_MAX: u64 = 10;
 const INTERVAL_MS: u64 = 10_000;
 /// Maximum length of a logged path, in characters. Longer paths are truncated.
@@ -44,8 +45,8 @@ pub(crate) struct SlowRequests {
     count: u64,
 }
 
-/// Times at which transactions reached a given stage. Transactions arrive in order, so only the last one in each
-/// millisecond is stored.
+/// The times at which transactions reached one processing stage, such as being logged. Transactions reach a stage in
+/// order, so only the last zxid in each millisecond is stored.
 #[derive(Default)]
 struct Marks(VecDeque<(Zxid, Millis)>);
 
@@ -138,9 +139,9 @@ impl SlowRequests {
         self.applied = zxid;
     }
 
-    /// Queues an answered request for the next report if it is slow or sampled for export. `client` returns the session
-    /// and the client's address. For a write, `txn` is its transaction. `now` is when this server began applying the
-    /// current batch.
+    /// Adds an answered request to the next report if it was slow, or if it is sampled for export to OpenTelemetry.
+    /// `client` returns the client's session and address. `txn` is the request's transaction if it is a write. `now` is
+    /// when this server began applying the current batch of transactions.
     pub(crate) fn observe(
         &mut self,
         client: impl FnOnce() -> (SessionId, SocketAddr),
@@ -154,7 +155,8 @@ impl SlowRequests {
         }
     }
 
-    /// Counts a request. Returns whether it is selected for export.
+    /// Counts a request toward the sampling interval. Returns whether this request is the sample to export to
+    /// OpenTelemetry.
     const fn draw_sample(&mut self) -> bool {
         self.until_sample -= 1;
         let is_sampled = self.until_sample == 0;
@@ -201,7 +203,8 @@ impl SlowRequests {
     fn stages(&self, answered: &Answered, is_write: bool, now: Millis) -> Stages {
         let taken = answered.taken.max(answered.received).min(now);
         let time_of = |marks: &Marks| marks.time_of(answered.zxid).filter(|_| is_write);
-        // A sync has no transaction, so the rest of its latency counts as waiting for the quorum.
+        // A `sync` request has no transaction to prepare or log. All the time after it was dequeued therefore counts as
+        // waiting for the quorum.
         let prepared = time_of(&self.prepared).map_or(taken, |time| time.clamp(taken, now));
         // The transaction may not be in this server's log yet, if a quorum of other servers committed it earlier.
         let logged = time_of(&self.logged).map_or(prepared, |time| time.clamp(prepared, now));

@@ -45,8 +45,8 @@ impl Link {
         self.transport.finish().await
     }
 
-    /// Waits until data is received or the current frame is sent. Reads from the socket only if `has_room` is set. No
-    /// data is lost if the returned future is dropped.
+    /// Waits until some data arrives or the outgoing frame has been sent. Reads from the socket only if `has_room` is
+    /// true, meaning that the caller can accept more messages. Dropping the returned future loses no data.
     ///
     /// # Errors
     /// If the connection fails. The error is [`io::ErrorKind::UnexpectedEof`] if the other end has closed the

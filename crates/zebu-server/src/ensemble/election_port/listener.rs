@@ -32,7 +32,8 @@ pub(super) const SILENT_MAX: usize = 64;
 ///
 /// Source: `QuorumPeer.OBSERVER_ID`.
 const NO_SID: Sid = Sid(i64::MAX);
-/// Maximum number of addresses from an initial message to try when calling the sender back.
+/// Maximum number of addresses to try when connecting back to a server. The server lists these addresses in its initial
+/// message.
 const ADDRESSES_MAX: usize = 8;
 
 /// Accepts connections until the port stops.
@@ -122,8 +123,8 @@ impl Refusal {
     /// decoded.
     fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // Treat a connection that fails during authentication like a port probe, which is not logged: the other
-            // server may have closed the connection because it already has another one.
+            // Do not log a connection that breaks during authentication; treat it like a port probe. The other server
+            // may simply have closed it because the two servers are already connected.
             Self::Unprotected(Unprotected::Unauthenticated(Unauthenticated::Closed | Unauthenticated::Io(_))) => {
                 CallerKind::Probe
             }
@@ -193,7 +194,8 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
     }
 }
 
-/// Performs the TLS handshake and reads the initial message. For `received`, see [`read_initial_message`].
+/// Performs the TLS handshake, if any, and reads the initial message, which identifies the connecting server. Bytes
+/// that were read but not consumed are left in `received`.
 async fn identify(
     port: &Inner,
     socket: TcpStream,
@@ -213,7 +215,8 @@ async fn identify(
     Ok((message, transport))
 }
 
-/// Authenticates a server that has sent its initial message. For `received`, see [`read_initial_message`].
+/// Authenticates a server that has sent its initial message. `received` holds the bytes that have been read from the
+/// connection but not consumed yet.
 async fn authenticate(port: &Inner, transport: &mut Transport, received: &mut Vec<u8>) -> Result<(), Unprotected> {
     let protection = &port.config.protection;
     protection
@@ -241,8 +244,9 @@ async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>)
     }
 }
 
-/// Passes the connection to the peer's task if the peer has the larger sid. Otherwise, closes the connection and tells
-/// the task to connect to the peer, because connections must be opened by the server with the larger sid.
+/// Decides whether to keep an incoming connection. Of any two servers, the one with the larger id must open the
+/// connection. So if the peer's id is larger, passes the connection to the task that manages this peer. Otherwise,
+/// closes it and tells that task to connect back.
 fn hand_over(
     port: &Arc<Inner>,
     message: InitialMessage,

@@ -6,17 +6,17 @@ use zebu_proto::quorum::HostPort;
 
 use super::link::Link;
 
-/// What to do after another server has connected and identified itself.
+/// What to do with an incoming connection once the other server has sent its server id (sid).
 pub(super) enum Arrival {
     /// The other server has the larger sid, so its connection is kept.
     Connection(Box<Link>),
-    /// The other server has the lower sid, so this server closes the connection and calls back. Any addresses sent by
-    /// the other server are tried first.
+    /// The other server has the lower server id, so this server closes the connection and opens its own. It first tries
+    /// any addresses that the other server sent.
     CallBack(Vec<HostPort>),
 }
 
-/// Input for a peer's task: at most one outgoing frame and at most one incoming connection or call-back request
-/// ([`Arrival`]). A newer item replaces an older one of the same kind.
+/// Input for the task that manages the connection to one peer. It holds at most one outgoing frame and at most one
+/// [`Arrival`] (a new connection, or a request to connect back). A newer item replaces an older one of the same kind.
 #[derive(Default)]
 pub(super) struct Mailbox {
     slots: Mutex<Slots>,
@@ -26,7 +26,7 @@ pub(super) struct Mailbox {
 #[derive(Default)]
 struct Slots {
     frame: Option<Vec<u8>>,
-    /// Whether the frame was queued after the latest connection attempt.
+    /// Whether the outgoing frame was queued after the most recent attempt to connect to the peer.
     is_frame_new: bool,
     arrival: Option<Arrival>,
 }

@@ -143,9 +143,9 @@ impl ElectionPort {
         }
     }
 
-    /// Moves the port to new addresses. The switch happens as soon as one new address is bound or turns out to be in
-    /// use: the old addresses are closed, and new connections announce the new ones. Binding is retried for the
-    /// remaining new addresses.
+    /// Moves the election port to new addresses. The port switches as soon as one of them has been bound or is found to
+    /// be in use. It then stops listening on the old addresses, and announces the new ones on later connections. It
+    /// keeps trying to bind any new address that failed.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.

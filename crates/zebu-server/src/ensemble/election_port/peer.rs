@@ -23,7 +23,8 @@ use crate::links::election_event::{ElectionEvent, Received};
 /// ensemble.
 pub(super) const STRANGERS_MAX: usize = 32;
 
-/// Maximum number of unhandled notifications per peer. At this limit, the task stops reading from the peer.
+/// Maximum number of election messages from one peer that may be waiting to be handled. At this limit, the server stops
+/// reading from that peer.
 pub(super) const UNHANDLED_MAX: usize = 8;
 /// Number of consecutive malformed messages after which the connection is closed. Java ZooKeeper tolerates any number.
 /// A lower limit would not help, because the peer sends the same message again on the next connection.
@@ -34,14 +35,13 @@ const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum retry delay after a failure.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// How long to wait for a peer with a larger sid to call back.
+/// How long to wait for a peer with a larger server id to connect back, after this server has contacted it.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long to wait before reconnecting after a peer with a larger sid closes the connection. Such a peer usually calls
-/// back immediately. If this server connected at the same time, the peer would drop its own new connection, and the
-/// cycle could repeat forever.
+/// How long to wait before reconnecting after a peer with a larger server id closes the connection. Such a peer usually
+/// opens a new connection immediately. If this server connected at the same time, the peer would drop that new
+/// connection, and this could repeat forever.
 const CALL_BACK_GRACE: Duration = Duration::from_millis(100);
-/// How long a connection must last to count as successful. A shorter one counts as a failure unless it delivered a
-/// notification.
+/// A connection that closes sooner than this counts as a failed attempt, unless an election message was received on it.
 const WORTHWHILE: Duration = Duration::from_secs(1);
 
 /// How long a server may be unreachable before a warning is logged. Until then, it may simply be restarting or not
@@ -57,8 +57,9 @@ impl Inner {
         mailbox
     }
 
-    /// Passes a new connection or a call-back request to the peer's task, starting the task if needed. Returns `false`
-    /// if it cannot be started because too many non-members are already connected.
+    /// Passes a new connection, or a request to connect back, to the task that manages peer `sid`. Starts that task if
+    /// needed. Returns `false` if it cannot be started because too many servers from outside the ensemble are already
+    /// connected.
     pub(super) fn deliver(self: &Arc<Self>, sid: Sid, arrival: Arrival, stopping: &watch::Receiver<bool>) -> bool {
         let mut peers = self.peers.lock();
         let strangers = peers.mailboxes.keys().filter(|sid| !peers.addresses.contains_key(sid));
@@ -82,11 +83,14 @@ pub(super) struct PeerTask {
     unhandled: Arc<Semaphore>,
     /// Whether the peer was last reported as reachable; `None` before the first report.
     is_reachable: Option<bool>,
-    /// Addresses at which a peer with a lower sid wants to be called back. `None` if no call-back was requested.
+    /// Addresses at which a peer with a lower server id has asked this server to connect back. `None` if it has not
+    /// asked.
     call_back: Option<Vec<HostPort>>,
-    /// Deadline for a peer with a larger sid to call this server back. `None` if no call-back is expected.
+    /// Deadline for a peer with a larger server id to connect back to this server. `None` if no such connection is
+    /// expected.
     is_called_until: Option<Instant>,
-    /// Until this time, the server waits for a peer with a larger sid to connect first: see [`CALL_BACK_GRACE`].
+    /// Until this time, this server lets a peer with a larger server id reconnect first, so that their connections do
+    /// not collide (see [`CALL_BACK_GRACE`]).
     is_calling_back_until: Option<Instant>,
     /// When the latest connection attempt started.
     dialled_at: Option<Instant>,
@@ -164,7 +168,8 @@ impl PeerTask {
         self.sid > self.port.config.sid
     }
 
-    /// Returns whether the peer is a non-member. This server connects to a non-member only to call it back.
+    /// Returns whether the peer is outside the ensemble. This server connects to such a peer only when the peer asks it
+    /// to.
     fn is_stranger(&self) -> bool {
         self.port.configured_addresses(self.sid).is_empty()
     }
@@ -293,8 +298,8 @@ impl PeerTask {
         let written = tokio::time::timeout(port.connect_timeout(), writing).await;
         let written = written.map_err(|_| "it does not take the initial message".to_owned())?;
         written.map_err(|error| format!("{address}: {error}"))?;
-        // Authenticate the peer by its configured host name, because the host name in `place` may have been sent by the
-        // peer itself.
+        // Check the peer's identity against the host name in the configuration. The name in `place` cannot be trusted,
+        // because the peer itself may have supplied it.
         let configured = port.configured_addresses(self.sid);
         let host = &configured.first().unwrap_or(&place).host;
         let mut received = Vec::new();
@@ -440,8 +445,8 @@ impl PeerTask {
         }
     }
 
-    /// Passes received notifications to the node, until [`UNHANDLED_MAX`] of them are waiting to be handled. Returns
-    /// whether there is room for more.
+    /// Passes the received election messages to the node thread, stopping once [`UNHANDLED_MAX`] of them are waiting to
+    /// be handled. Returns whether more messages can be accepted.
     fn take_notifications(
         &self,
         link: &mut Link,

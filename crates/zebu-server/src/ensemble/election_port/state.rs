@@ -129,7 +129,8 @@ impl Inner {
         addresses.map(|address| address.host.clone()).collect()
     }
 
-    /// Removes a non-member's mailbox, unless that server has just reconnected. Returns whether its task must stop.
+    /// Forgets a server that is not an ensemble member, unless it has just reconnected. Returns `true` if it was
+    /// forgotten, in which case the task that manages its connection must stop.
     pub(super) fn retire(&self, sid: Sid) -> bool {
         let mut peers = self.peers.lock();
         let is_known = peers.addresses.contains_key(&sid);

@@ -391,8 +391,8 @@ async fn a_larger_server_is_called_and_calls_back() {
     server.port.send(Sid(2), frame(2));
     reads(&mut second, &frame(2)).await;
 
-    // After the connection is lost, the port connects to the server with the larger sid. If that server connects at the
-    // same time, the port may close its own connection before it has sent the initial message.
+    // When the connection is lost, the server under test reconnects. If the peer, which has the larger id, connects at
+    // the same time, the server may close its own connection without sending the initial message.
     drop(second);
     let (mut socket, _) = patient("a call", listener.accept()).await.unwrap();
     let mut third = plan.call(&server, 2, &there).await;
@@ -425,8 +425,8 @@ async fn a_lower_server_that_calls_is_called_back() {
     server.port.send(Sid(1), frame(4));
     reads(&mut socket, &frame(4)).await;
 
-    // A second initial message closes the existing connection. The message announces the unreachable address `0.0.0.0`,
-    // so the port falls back to the configured address.
+    // The peer connects again, which makes the server close the existing connection and connect back. This time the
+    // peer announces the unusable address `0.0.0.0`, so the server uses the configured address.
     is_closed(plan.call(&server, 1, "0.0.0.0:1").await).await;
     is_closed(socket).await;
     let (_listener, mut socket) = accept(listener).await;
@@ -485,7 +485,8 @@ async fn whoever_does_not_introduce_himself_properly_is_turned_away() {
         socket.write_all(&bytes).await.unwrap();
         is_closed(socket).await;
     }
-    // Connect using the server's own sid, once in each message format. Votes sent on these connections are ignored.
+    // Connect while claiming the server's own id, once in each format of the initial message. The server must close
+    // both connections and ignore any vote sent on them.
     let mut twin = plan.call(&a, 1, "127.0.0.1:1").await;
     let _ = twin.write_all(&frame(99)).await;
     is_closed(twin).await;
@@ -644,8 +645,8 @@ async fn strangers_are_only_so_many() {
         server.becomes(true, sid).await;
     }
     is_closed(plan.call(&server, 99, "127.0.0.1:1").await).await;
-    // The limit applies only to non-members, so a member can still connect. Another non-member must wait until one of
-    // them disconnects.
+    // The connection limit applies only to servers outside the ensemble, so a member can still connect. Another outside
+    // server can connect only after one of the others has disconnected.
     let mut member = plan.call(&server, 2, "127.0.0.1:1").await;
     member.write_all(&frame(1)).await.unwrap();
     assert_eq!(server.round_from(2).await, 1);
@@ -676,7 +677,8 @@ async fn no_more_is_read_from_a_server_than_is_handled() {
             held.push(notification);
         }
     }
-    // The server stops reading from the first peer but still receives notifications from other peers.
+    // The server stops reading from the peer that has too many unhandled messages, but still receives messages from
+    // other peers.
     other.port.send(Sid(1), frame(7));
     loop {
         if let ElectionEvent::Notified { from, .. } = server.event().await {

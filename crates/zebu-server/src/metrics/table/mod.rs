@@ -67,7 +67,7 @@ pub(super) enum Servers {
     /// Ensemble members.
     Members,
     Leader,
-    /// The leader, and followers that accept observer connections (`observerMasterPort`).
+    /// The metric is reported by the leader, and by followers that accept observer connections (`observerMasterPort`).
     Masters,
 }
 
@@ -176,7 +176,7 @@ const fn no_counter(name: &'static str, why: &'static str) -> Metric {
     }
 }
 
-/// Creates the row for a summary of a processing stage that zebu does not have.
+/// Creates a placeholder summary metric, always zero, for a processing stage that Java ZooKeeper has but zebu does not.
 const fn no_summary(name: &'static str, why: &'static str) -> Metric {
     Metric {
         is_unused: true,
