@@ -7,7 +7,7 @@ use zebu_proto::Value;
 use zebu_proto::client::ReplyHeader;
 use zebu_proto::jute::{Write, begin_frame, end_frame};
 
-/// Minimum length at which a value is shared with the tree instead of copied.
+/// Values of at least this many bytes are added to the output by reference instead of being copied.
 const SHARED_BYTES_MIN: usize = 8 * 1024;
 
 /// Bytes to be written to a socket. Small values are copied; large ones are shared with the tree.
@@ -159,7 +159,7 @@ impl Rope {
         Some(chunk)
     }
 
-    /// Returns the number of bytes that are not shared with the tree.
+    /// Returns the number of output bytes that take up memory of their own, i.e. all except those shared with the tree.
     #[must_use]
     pub fn copied(&self) -> usize {
         self.len() - self.shared_bytes
@@ -173,7 +173,7 @@ impl Rope {
         })
     }
 
-    /// Returns the current end position, to pass to [`Rope::rollback`] later.
+    /// Saves the current end of the output, so that [`Rope::rollback`] can later discard everything appended after it.
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark {
@@ -204,7 +204,8 @@ impl Rope {
         self.tail.shrink_to_fit();
     }
 
-    /// Appends a value without copying it, unless it is short. Returns `false` if it was copied.
+    /// Appends a value, by reference if it is long and by copying if it is short. Returns `true` if it was appended by
+    /// reference.
     fn put_chunk(&mut self, value: &Value, chunk: fn(Value) -> Chunk) -> bool {
         if value.len() < SHARED_BYTES_MIN {
             self.put(value.as_bytes());

@@ -226,9 +226,9 @@ impl Replica {
     }
 
     /// Like [`Replica::read`], but reads a long list of children over several calls. Use it when [`Replica::long_list`]
-    /// returns a path. Each call adds more names to `listing` and returns whether the request has been answered; until
-    /// then, nothing is sent and no watch is registered. Call again with the same `listing`, releasing the replica
-    /// between calls so that writers can proceed.
+    /// returns a path. `listing` collects the child names read so far. Each call adds more names and returns whether
+    /// the request has been answered. Until then, nothing is sent and no watch is registered. Call again with the same
+    /// `listing`, and unlock the replica between calls so that writes can proceed.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the list")]
     pub fn read_long_list<C: Connection>(
         &self,
@@ -479,9 +479,9 @@ impl Replica {
         true
     }
 
-    /// Like [`Replica::read`], but for a request that re-registers a client's watches. Each call handles some of the
-    /// paths, starting at `position`. Call again with the same `position` until the request is answered, releasing the
-    /// replica between calls so that writers can proceed.
+    /// Like [`Replica::read`], but for a request that re-registers a client's watches. Each call handles one batch of
+    /// the request's paths, starting at `position`. Call again with the same `position` until the request is answered,
+    /// and unlock the replica between calls so that writes can proceed.
     ///
     /// The tree may change between calls. If a node changes after its watch is registered, the watch fires as usual.
     /// Earlier changes are detected at registration, by comparison with the client's last zxid.

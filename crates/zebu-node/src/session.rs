@@ -7,7 +7,8 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use zebu_proto::{Millis, SessionId};
 
-/// A session handle, shared between the node and the code that reads from the session's connection.
+/// A session's timeout, last activity and closing flag. Shared between the `Node` and the code that reads from the
+/// session's connection.
 pub struct SessionHandle {
     id: SessionId,
     timeout_ms: AtomicU64,
@@ -278,8 +279,8 @@ impl SessionTracker {
     }
 }
 
-/// Returns the end of the expiry bucket that contains a deadline. Each bucket is `interval_ms` long, and its deadlines
-/// are checked when it ends.
+/// Rounds `deadline` up to the next multiple of `interval_ms` that is strictly later. Deadlines that round to the same
+/// time form an expiry bucket, and are all checked at that time.
 #[must_use]
 pub const fn bucket_end(deadline: Millis, interval_ms: u64) -> Millis {
     Millis((deadline.0 / interval_ms + 1).saturating_mul(interval_ms))

@@ -168,7 +168,7 @@ pub struct WatchTotals {
     /// Number of watched paths. Paths watched only by closed connections are included until [`WatchTable::sweep`]
     /// removes them.
     pub paths: usize,
-    /// Number of watches. A connection's watches on the same path count as one.
+    /// Number of data watches. If a connection has several on the same path, they count as one.
     pub watches: usize,
 }
 
@@ -212,7 +212,8 @@ impl Fired {
     }
 }
 
-/// Collects the memory that [`WatchTable::sweep`] releases, so that it can be freed after the table is unlocked.
+/// Holds the memory that [`WatchTable::sweep`] releases when it removes the watches of closed connections. The caller
+/// can then free that memory after unlocking the watch table.
 pub struct Swept<C> {
     /// Maximum number of watches removed per call to [`WatchTable::sweep`].
     count: usize,
@@ -730,8 +731,9 @@ impl<C: Connection> WatchTable<C> {
         self.len() == 0
     }
 
-    /// Calls `found` for each data watch, starting at `cursor`. Examines at most `count` entries per call, so that the
-    /// table need not stay locked for a full scan. Returns whether there are more entries.
+    /// Calls `found` with the connection and path of each data watch, starting at `cursor`. Examines at most `count`
+    /// table entries per call, so that the table need not stay locked for a full scan. Returns whether any entries
+    /// remain to be examined.
     ///
     /// A watch that changes between two calls may be missed or reported twice.
     pub fn walk(&self, cursor: &mut WatchCursor, count: usize, mut found: impl FnMut(&C, &Arc<str>)) -> bool {

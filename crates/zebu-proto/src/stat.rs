@@ -95,8 +95,8 @@ pub struct StatPersisted {
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of children ever created. Clients instead see the number of creations plus deletions, computed as `2 *
-    /// cversion - children`.
+    /// Number of children ever created under this node. The `cversion` that clients see is different: it counts both
+    /// creations and deletions, and is computed as `2 * cversion - children`.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,
@@ -202,7 +202,8 @@ impl Owner {
     pub const TTL_MS_MAX: i64 = 0xff_ffff_ffff;
     /// Owner field value that marks a container.
     pub const CONTAINER: i64 = i64::MIN;
-    /// If extended types are enabled, `ephemeralOwner` values with this top byte have a special meaning.
+    /// If `extendedTypesEnabled` is set, an `ephemeralOwner` value with this top byte marks a special kind of node,
+    /// such as a TTL node, instead of holding a session id.
     const EXTENDED: i64 = 0xff_i64 << 56;
     const EXTENDED_FEATURE: i64 = 0xffff << 40;
 

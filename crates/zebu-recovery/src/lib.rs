@@ -57,8 +57,9 @@ enum State {
     /// The tree did not match the digest stored in the snapshot. This may be harmless: the digest of the next
     /// transaction in the log will show whether the tree is really wrong.
     Missed(Divergence),
-    /// The snapshot has no digest or an empty one, and may have been taken during writes. Mismatches are ignored until
-    /// a digest in the log matches the tree. If none ever matches, the last mismatch is reported.
+    /// The snapshot's digest is missing or empty, so there is no way to tell whether the snapshot was taken during
+    /// writes. Digest mismatches are ignored until a digest in the log matches the tree. If none ever matches, the last
+    /// mismatch is reported.
     Unknown(Option<Divergence>),
 }
 
@@ -268,8 +269,8 @@ mod tests {
         writer.finish(sections).unwrap();
     }
 
-    /// A store whose log holds transactions 1 to 3, plus a Java server's snapshot at transaction 2. The snapshot
-    /// already contains changes from transaction 3, but carries transaction 2's digest.
+    /// A data directory with a log of transactions 1 to 3, and a snapshot that a Java server took at transaction 2. The
+    /// snapshot already contains changes from transaction 3, but stores the digest for transaction 2.
     struct Racing {
         store: Store,
         records: Vec<TxnRecord>,
@@ -429,7 +430,8 @@ mod tests {
         assert_eq!(replayed.first.unwrap().zxid, Zxid(0x2_0000_0002));
     }
 
-    /// Java ZooKeeper writes digest 0 for zxid 0 until a transaction is applied.
+    /// Until it has applied its first transaction, Java ZooKeeper writes snapshots with an empty digest: zxid 0 and
+    /// value 0.
     #[test]
     fn the_first_snapshot_of_a_java_server_has_an_empty_digest() {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();

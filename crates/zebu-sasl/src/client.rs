@@ -142,8 +142,8 @@ impl ClientLogin {
         }))
     }
 
-    /// Discards the cached Kerberos service tickets. Call this after a server refuses this client: the server may have
-    /// a new key, which makes tickets for the old key invalid.
+    /// Discards the cached Kerberos service tickets. Call this when a server rejects this client's authentication. The
+    /// server's key may have changed, in which case tickets issued for the old key no longer work.
     pub fn forget_tickets(&self) {
         if let Identity::Kerberos(initiator) = &self.0 {
             initiator.forget_tickets();

@@ -203,7 +203,7 @@ fn latin1_if_possible(text: &str) -> Vec<u8> {
     latin1.unwrap_or_else(|_| utf8(text))
 }
 
-/// Encodes a string in UTF-8. Some clients always do this, contrary to the RFC.
+/// Encodes a string in UTF-8. Some clients use UTF-8 even where RFC 2831 requires ISO 8859-1.
 fn utf8(text: &str) -> Vec<u8> {
     text.as_bytes().to_vec()
 }

@@ -97,8 +97,9 @@ impl<C: Connection> Common<C> {
         (session, requester)
     }
 
-    /// Resumes a session on this connection and closes its previous connection. `read_only` is the optional read-only
-    /// flag for the connect response. `learning` holds the learner state, if this server is a learner.
+    /// Resumes a session on `conn`, and closes the connection that the session used before. `read_only` is the optional
+    /// read-only flag to put in the connect response. Pass `learning` if this server is a learner (a follower or
+    /// observer).
     pub(super) fn resume(
         &mut self,
         conn: &C,

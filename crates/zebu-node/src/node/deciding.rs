@@ -167,9 +167,9 @@ impl Deciding {
         common.clients.sessions.set_closing(session);
     }
 
-    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. Leaves TTL nodes alone, even
-    /// though they look like ephemeral nodes when `extendedTypesEnabled` is off: see
-    /// [`zebu_tree::Tree::hidden_ttl_ms`].
+    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. When `extendedTypesEnabled`
+    /// is off, TTL nodes also look like ephemeral nodes of a missing session. Those are recognized with
+    /// [`zebu_tree::Tree::hidden_ttl_ms`] and left alone.
     pub(super) fn close_orphans<C: Connection>(&mut self, common: &mut Common<C>, replica: &Replica, now: Now) {
         let tree = replica.tree();
         for session in tree.sessions_with_ephemerals() {
@@ -200,8 +200,9 @@ impl Deciding {
 }
 
 impl<C: Connection> Node<C> {
-    /// Expires sessions and removes containers. Only leaders and standalone servers do this. Drivers call
-    /// [`Node::expire`] instead, which also expires local sessions.
+    /// Expires global sessions and removes container nodes that are due for deletion. Only leaders and standalone
+    /// servers do this. Code that runs a `Node` should call [`Node::expire`] instead, which also expires local
+    /// sessions.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
     ///

@@ -290,8 +290,9 @@ impl<C: Connection> Learning<C> {
 }
 
 impl<C: Connection> Node<C> {
-    /// Removes and returns the messages to send to the leader, in order: forwarded client requests, and REVALIDATE
-    /// requests, which ask whether a session exists. Pass the answers to REVALIDATE requests to [`Node::revalidated`].
+    /// Takes the messages that are waiting to be sent to the leader, in order. These are forwarded client requests and
+    /// REVALIDATE requests, which ask whether a session exists. Pass the leader's answer to each REVALIDATE to
+    /// [`Node::revalidated`].
     pub fn take_forwards(&mut self) -> Vec<LearnerMessage<Bytes>> {
         let learning = self.duty.learning();
         learning.map_or_else(Vec::new, |learning| core::mem::take(&mut learning.forwards))
@@ -327,7 +328,8 @@ impl<C: Connection> Node<C> {
             .resume(&waiting.conn, &handle, read_only, Some(learning), outputs);
     }
 
-    /// Handles an observer's request to revalidate a client's session.
+    /// Records that a session's client has connected to `observer`. Call this when the observer asks whether the
+    /// session is still valid.
     ///
     /// If the client is still connected to this server, closes that connection immediately. Otherwise a late request on
     /// it could reach the leader after the observer's request, and the observer could mistake the resulting transaction

@@ -176,8 +176,8 @@ impl<C: Connection> Node<C> {
 
 /// Global sessions that ended recently.
 pub(super) struct RecentlyEndedSessions {
-    /// Minimum time to remember an ended session. Equal to the maximum session timeout, since no live client stays
-    /// silent for longer.
+    /// How long, at least, to remember that a session has ended. This is the maximum session timeout, because a live
+    /// client never stays silent for longer than that.
     kept_ms: u64,
     lately: BTreeSet<SessionId>,
     before: BTreeSet<SessionId>,

@@ -87,7 +87,8 @@ pub struct PendingConnect {
     pub session: SessionId,
     /// Password of the session to resume.
     pub password: Vec<u8>,
-    /// The request's read-only byte, if present. The response contains this byte only if the request does.
+    /// Whether the client accepts a read-only server; `None` if the request omits this flag. The response includes its
+    /// own read-only flag only if the request has one.
     pub read_only: Option<bool>,
 }
 
@@ -110,8 +111,8 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
-/// The server to which a session's client last connected. Tracked by leaders and by followers with observers. Kept
-/// after the client disconnects, to recognize late requests from other servers.
+/// The server to which a session's client last connected. Leaders track this, and so do followers that serve observers.
+/// It is kept after the client disconnects, so that delayed requests forwarded by other servers can be recognized.
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,7 +259,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Enters the leader role. Call this once the epoch is established and the server's whole history is applied.
+    /// Enters the leader role. Call this once a quorum has accepted `epoch` and this server has applied every
+    /// transaction that it has.
     ///
     /// # Panics
     /// If any transaction has not been applied yet.
@@ -279,8 +281,8 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the learner role once the leader of `epoch` is established. Some committed transactions may not have been
-    /// applied yet.
+    /// Enters the learner (follower or observer) role. Call this once the leader of `epoch` has the support of a
+    /// quorum. This server may still have committed transactions to apply.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
         common.begin_role(replica, now);

@@ -14,7 +14,8 @@ use super::{Node, NodeConfig};
 use crate::connection::Connection;
 use crate::read::Replica;
 
-/// The ensemble's state as known to its leader. The driver updates it after every change.
+/// What the leader knows about the ensemble's configuration and its followers. The code that runs the `Node` updates
+/// this whenever it changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// The most recently proposed configuration.
@@ -100,7 +101,8 @@ impl Deciding {
     }
 }
 
-/// Returns the configuration after `change`, with its new version. `membership` is `None` on a standalone server.
+/// Returns the configuration that results from applying `change`, with its new version. `membership` is `None` on a
+/// standalone server.
 fn changed(
     settings: &NodeConfig,
     membership: Option<&Membership>,

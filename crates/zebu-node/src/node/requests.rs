@@ -118,7 +118,7 @@ pub(super) enum PendingKind {
     },
     /// The request waits for earlier writes, and is then refused.
     Refused(ErrorCode),
-    /// The request waits for earlier writes, and then closes its local session.
+    /// A closeSession request for a local session. It waits for earlier writes, and then closes the session.
     CloseLocal,
     /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
     /// is then dropped without a reply.
@@ -151,7 +151,8 @@ impl PendingKind {
     }
 }
 
-/// Identifies the client request that caused a transaction. Its connection may have closed since.
+/// Identifies the client request that caused a transaction. The client's connection may have closed since it sent the
+/// request.
 #[derive(Clone, Copy)]
 pub(super) struct Requester {
     pub(super) key: Key,

@@ -24,8 +24,8 @@ pub enum RestoreStep {
 }
 
 impl<C: Connection> Node<C> {
-    /// Performs one step of restoring the tree. Returns the last prepared transaction; the step is complete once that
-    /// transaction is applied.
+    /// Performs one step of restoring the tree from a snapshot. Returns the zxid of the last transaction prepared so
+    /// far. The step is complete once that transaction is applied.
     ///
     /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, its role has ended
     /// since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the current

@@ -141,7 +141,8 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
 #[test]
 fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
     const CLIENTS: usize = 6000;
-    /// Maximum slowdown allowed. If the server scanned all clients, the writes would take about twenty times as long.
+    /// Maximum factor by which the waiting clients may slow down the writes. If the server scanned all clients for each
+    /// transaction, the factor would be about twenty.
     const SLOWER_MAX: u32 = 6;
 
     let time_to_apply = |are_returning: bool| {

@@ -182,7 +182,8 @@ fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     }
 }
 
-/// Until the new epoch has a transaction, followers report their last transaction, as in Java ZooKeeper.
+/// Until the new epoch has a transaction, a follower reports the zxid of its last transaction, not the zxid that starts
+/// the epoch. Java ZooKeeper does the same.
 #[test]
 fn only_the_leader_reports_the_start_of_its_epoch_as_last_zxid() {
     let mut members = Members::new(1, |_| {});

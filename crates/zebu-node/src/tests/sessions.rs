@@ -251,8 +251,9 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// Like Java ZooKeeper, a standalone server always uses server id 1 in session ids, even if its data directory has a
-/// `myid` file. Certain other ids would make an ephemeral node's owner field look like a TTL.
+/// Like Java ZooKeeper, a standalone server always puts server id 1 in its session ids, even if its data directory has
+/// a `myid` file. With certain other server ids, the session id in an ephemeral node's `ephemeralOwner` field would be
+/// mistaken for a TTL.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {

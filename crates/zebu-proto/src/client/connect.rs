@@ -19,8 +19,8 @@ pub struct ConnectRequest<'a> {
     pub session: SessionId,
     /// Password for the session being resumed. May be any length.
     pub password: &'a [u8],
-    /// Whether the client accepts a read-only server. `None` if the request lacks this byte, as with go-zookeeper and
-    /// clients dating from release 3.3. The response must then omit its read-only byte too.
+    /// Whether the client accepts a read-only server. `None` if the request omits this flag, as go-zookeeper and
+    /// clients from the ZooKeeper 3.3 era do. The response must then omit its own read-only flag too.
     pub read_only: Option<bool>,
 }
 

@@ -40,7 +40,7 @@ pub struct InitialMessage {
 /// The format of an [`InitialMessage`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnectionVersion {
-    /// The message contains only the sender's server id. Used by servers before 3.5.
+    /// The message contains only the sender's server id. Used by ZooKeeper releases before 3.5.
     SidOnly,
     /// The message contains one address. This is the default in every release since 3.5.
     V1,

@@ -114,14 +114,15 @@ pub struct Notification<'a> {
     pub zxid: Zxid,
     /// The sender's election round.
     pub round: Round,
-    /// The proposed leader's epoch. Taken from the zxid if the message has no epoch field.
+    /// The proposed leader's epoch. The oldest message format has no epoch field, so there it is extracted from the
+    /// proposed leader's zxid.
     pub peer_epoch: PeerEpoch,
     /// The message's version; 0 in the 28-byte and 40-byte formats.
     pub version: i32,
     /// The sender's committed configuration, in text form; `None` if the message contains no configuration.
     pub config: Option<&'a [u8]>,
-    /// A configuration, in text form, that the sender has seen but does not know to be committed. Sent only together
-    /// with `config`.
+    /// A newer configuration, in text form, that the sender has seen but that may not be committed yet. Only sent if
+    /// `config` is also sent.
     pub change: Option<&'a [u8]>,
 }
 

@@ -274,7 +274,7 @@ mod tests {
         bytes.int(i32::MAX);
         assert_eq!(parts(&bytes), Ok(Vec::new()));
         let mut bytes = Vec::new();
-        // A negative count means no entries, as in Java.
+        // A negative session count means that there are no sessions, as in Java ZooKeeper.
         bytes.int(-5);
         bytes.int(1);
         bytes.long(1);

@@ -177,7 +177,7 @@ fn multis() {
     let ttl = CreateTxnKind::Ttl { ttl_ms: 5_000_000 };
     each_release(Setup::Standalone, |run| {
         let elements = vec![
-            // In the log, a check operation carries the version that the client requested plus one.
+            // The version logged for a check operation is one higher than the version in the client's request.
             Txn::Check {
                 path: "/app".into(),
                 version: 3,
@@ -244,8 +244,8 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
-        // The transaction belongs to no session, so its session id is 0. `check` adds its `session` argument to the
-        // first session's id, so pass that id negated.
+        // The transaction belongs to no session, so its session id is 0. `check` computes the expected id by adding its
+        // `session` argument to the first session's id. To get 0, pass the negative of that id.
         let no_session = -run.session(0).0;
         check(run, "server/container", no_session, 0, 0x1_0000_000f, txn);
     });

@@ -154,8 +154,9 @@ impl JaasFile {
         let mut tokens = Tokens::new(&text);
         let sections =
             sections(path, &mut tokens, properties).map_err(|(line, problem)| match tokens.open_quote() {
-                // After an unclosed quotation mark, the parser treats the following text as part of the value and only
-                // fails on a later line. Report the line of the quotation mark instead.
+                // An unclosed quotation mark makes the parser treat the text after it as part of a value, so parsing
+                // may only fail on a later line. In that case, name the unclosed quotation mark and its line as the
+                // problem.
                 Some(quote) if quote <= line => error(Some(line), Problem::OpenQuote(quote)),
                 _ => error(Some(line), problem),
             })?;

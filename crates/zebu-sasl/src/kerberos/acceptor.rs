@@ -16,8 +16,8 @@ use super::token::{self, Content, Side};
 use super::transit;
 use crate::Step;
 
-/// The message in which the server offers SASL security layers. It offers only "no security layer", followed by the
-/// maximum message size. Java's server sends the same bytes.
+/// The message in which the server lists the SASL security layers that it supports. It consists of the "no security
+/// layer" option, followed by the maximum message size. A Java server sends the same bytes.
 const OFFER: [u8; 4] = [1, 1, 0, 0];
 
 /// The "no security layer" bit in the first byte of both the server's offer and the client's choice.
@@ -139,8 +139,8 @@ impl Acceptor {
         })
     }
 
-    /// Decrypts a ticket by trying each service key that matches its encryption type. Ignores the key version, because
-    /// older keytabs store only one byte of it.
+    /// Decrypts a ticket by trying each of the service's keys that has the ticket's encryption type. Ignores the
+    /// ticket's key version number, because older keytabs store only one byte of that number.
     fn open(&self, ticket: &Ticket) -> Result<TicketPart, KerberosError> {
         let entries = self.keytab.entries();
         let encrypted = &ticket.encrypted;
@@ -197,8 +197,9 @@ struct Replays {
 }
 
 impl Replays {
-    /// Records an encrypted authenticator and returns whether it is new. Authenticators are identified by the last 12
-    /// bytes of their checksum, since every checksum is at least that long.
+    /// Records an encrypted authenticator and returns whether it has not been seen before. An authenticator is
+    /// identified by its last 12 bytes. These are always part of its checksum, because every checksum is at least that
+    /// long.
     fn remember(&mut self, authenticator: &[u8], now: SystemTime, clock_skew: Duration) -> bool {
         let Some(tag) = authenticator.last_chunk() else {
             return false;

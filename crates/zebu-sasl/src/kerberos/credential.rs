@@ -213,7 +213,8 @@ impl Credential {
         client: &Principal,
         server: &Principal,
     ) -> Result<Self, KerberosError> {
-        // Accept either reply tag (AS or TGS), because some KDCs send the wrong one.
+        // The reply should be tagged as either an AS (login) or a TGS (service ticket) reply, depending on the request.
+        // Accept both tags, because some KDCs send the wrong one.
         let part: KdcRepPart =
             message::decode(kind::AS_REP_PART, part).or_else(|_| message::decode(kind::TGS_REP_PART, part))?;
         let granted = part.server.in_realm(part.server_realm);
@@ -268,8 +269,8 @@ impl Request<'_> {
     }
 }
 
-/// Encrypts the current time to prove to the KDC that the client knows its key. Uses the client's newest key with an
-/// encryption type the KDC listed.
+/// Builds the pre-authentication data: the current time, encrypted to prove to the KDC that the client knows its key.
+/// Uses the client's newest key whose encryption type the KDC listed in `error`.
 fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, KerberosError> {
     let methods = error
         .data

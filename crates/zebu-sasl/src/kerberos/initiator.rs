@@ -289,7 +289,8 @@ impl InitiatorExchange {
                 let key = Key::random(self.credential.key.kind())?;
                 let mut sequence = [0; 4];
                 getrandom::fill(&mut sequence)?;
-                // Old servers treat the sequence number as signed, so clear the top bit.
+                // Old servers read the sequence number as a signed integer, so clear the top bit to keep it from
+                // looking negative.
                 let sequence = u32::from_be_bytes(sequence) >> 1;
                 // Checksum field contents (RFC 4121, section 4.1.1): the channel bindings length, empty bindings, and
                 // the flags.

@@ -37,8 +37,8 @@ fn incremental<'a>(joining: Option<&'a str>, leaving: Option<&'a str>, config_id
     }
 }
 
-/// Returns the configuration that transaction `zxid` sets. It is read from the log, because the ports differ between
-/// recordings.
+/// Returns the configuration text that transaction `zxid` sets. The text is read from the recorded log instead of being
+/// hard-coded, because the ports differ between recordings.
 fn config(run: &Run, zxid: i64) -> String {
     let counter = usize::try_from(Zxid(zxid).counter()).unwrap();
     let Txn::Reconfig { data, .. } = TxnRecord::decode(&run.log[counter - 1].bytes).unwrap().txn else {
@@ -72,7 +72,8 @@ fn reconfigs(s: &mut Script<'_>) {
     let three = config(s.run, 0x1_0000_0008);
     assert!(three.ends_with("\nversion=100000008"), "{three}");
     let (member, _) = three.split_once('\n').unwrap();
-    // The request describes the joining server exactly as the returned configuration does, including its role.
+    // The request's `server.N` line for the joining server, including its role, is identical to the line in the
+    // configuration that the server returns.
     s.request("reconfig/join", 7, &incremental(Some(member), None, -1));
     let data = Body::Data(Some(three.as_bytes()), config_stat(s.run, 0x1_0000_0008, 194));
     s.reply("reconfig/join", 7, 0x1_0000_0008, &data);
