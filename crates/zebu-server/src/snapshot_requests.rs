@@ -35,7 +35,7 @@ impl SnapshotRequests {
         self.is_any.load(Ordering::Acquire)
     }
 
-    /// Removes and returns a request whose sender is still waiting for the snapshot.
+    /// Removes and returns one snapshot request. Discards requests whose sender is no longer waiting.
     pub(crate) fn take(&self) -> Option<Request> {
         if !self.is_any() {
             return None;

@@ -39,9 +39,9 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// If the log has its own disk, a snapshot is also due once the log has grown by the free space divided by this value.
-/// A log file can be deleted only after several newer snapshots exist, so with infrequent snapshots the log would fill
-/// a small disk.
+/// Limits log growth when the log has its own disk: a snapshot is due once the log has grown by the disk's free space
+/// divided by this value. A log file can be deleted only after several newer snapshots exist, so infrequent snapshots
+/// would let the log fill a small disk.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -56,12 +56,12 @@ pub(crate) struct Snapshots {
     size_limit: Option<u64>,
     due_at: Due,
     pub(crate) rolls: LogRolls,
-    /// The last value passed to [`Snapshots::logged`].
+    /// The zxid of the last durable transaction in the log, as last reported through [`Snapshots::logged`].
     logged: Zxid,
 }
 
-/// The tree state captured for a snapshot, and the tree's generation number, which changes whenever the tree is
-/// replaced.
+/// A point-in-time view of the tree to write as a snapshot, and the tree's generation number. The generation number
+/// changes whenever the whole tree is replaced.
 struct Taken {
     capture: Capture,
     generation: u64,
@@ -69,8 +69,8 @@ struct Taken {
     asker: Option<Asker>,
 }
 
-/// How long a requested snapshot may take to start. A snapshot cannot start while the server is receiving a leader's
-/// tree or is missing its data, or if the server is an observer without a log.
+/// Time limit for a requested snapshot to start. A snapshot cannot start while the server is receiving the leader's
+/// tree or has lost its data. It also cannot start on an observer that keeps no transaction log.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests a snapshot of the current tree. Returns the snapshot file once it is complete and durable.
@@ -94,7 +94,7 @@ pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFil
         .unwrap_or_else(|_| Err("the server is stopping".to_owned()))
 }
 
-/// Maximum time for a snapshot that is waiting for the log to notice that the server is shutting down.
+/// How often a snapshot checks for server shutdown while it waits for its transactions to be logged.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State that the snapshot thread shares with [`Snapshots`].
@@ -104,7 +104,7 @@ struct Work {
     writing: Mutex<()>,
     /// Whether to abandon the snapshot in progress.
     is_abandoned: AtomicBool,
-    /// The last durable transaction in the log. 0 if unknown.
+    /// The zxid of the last durable transaction in the log, or 0 if unknown.
     logged: Mutex<Zxid>,
     /// Notified when `logged` or `is_abandoned` changes.
     changed: Condvar,
@@ -118,7 +118,8 @@ impl Work {
 
     fn abandon(&self) {
         if !self.is_abandoned.swap(true, Ordering::AcqRel) {
-            // Taking the lock ensures that any thread that saw the old value is already waiting for the notification.
+            // Take the lock briefly to avoid a lost wakeup: any thread that saw `is_abandoned` as false is then already
+            // waiting on `changed`.
             drop(self.logged.lock());
             self.changed.notify_all();
         }
@@ -149,9 +150,9 @@ struct Due {
     txns: u64,
     /// A snapshot may be due once the number of transaction bytes logged since startup exceeds this value.
     log_bytes: u64,
-    /// Two values: the total bytes logged as of the last snapshot, and how much the log must grow before the next one,
-    /// as a percentage of the tree size. `None` after startup, when the log's growth since the last snapshot is
-    /// unknown.
+    /// The first value is the total number of bytes that had been logged at the last snapshot. The second is how much
+    /// the log must grow before the next snapshot, as a percentage of the tree size. `None` after startup, when the
+    /// log's growth since the last snapshot is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -240,7 +241,7 @@ impl Snapshots {
         is_far_enough && self.due_at.has_grown(log_bytes, tree_bytes(), log_room)
     }
 
-    /// Reports the last durable transaction in the log.
+    /// Tells the snapshot thread the zxid of the last durable transaction in the log.
     pub(crate) fn logged(&mut self, last: Zxid) {
         if std::mem::replace(&mut self.logged, last) != last {
             self.work.set_logged(last);
@@ -309,8 +310,8 @@ impl Snapshots {
             Err(error) => {
                 let (std::sync::mpsc::TrySendError::Full(taken) | std::sync::mpsc::TrySendError::Disconnected(taken)) =
                     error;
-                // The snapshot has only just started, so the tree has not saved any old node versions for it yet, and
-                // dropping it is cheap.
+                // Discarding the snapshot here is cheap. The tree saves old versions of nodes that change during a
+                // snapshot, but this one has only just started, so there are none to free.
                 drop(tree.end_capture(&taken.capture));
                 false
             }
@@ -368,8 +369,8 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
     }
 }
 
-/// Writes the captured tree state to a snapshot file, then frees the node versions that the tree saved for it. Returns
-/// `None` if the snapshot was abandoned.
+/// Writes a point-in-time view of the tree to a snapshot file, then frees the old node versions that the tree kept for
+/// that view. Returns `None` if the snapshot was abandoned.
 fn write_capture(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotFile>, StoreError> {
     let _working = activity::during(Activity::WriteSnapshot);
     let writing = work.writing.lock();
@@ -438,7 +439,8 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
         .map(Some)
 }
 
-/// Returns the sections that follow the nodes in a snapshot. `digest` is the tree digest at `zxid`.
+/// Returns the optional fields at the end of a snapshot file: the tree digest and the last zxid. `digest` is the tree
+/// digest at `zxid`.
 pub(crate) fn sections(shared: &Shared, zxid: Zxid, digest: u64) -> Sections {
     let storage = &shared.config.storage;
     Sections {
@@ -518,8 +520,8 @@ mod tests {
         assert!(after.has_grown(101 * MIB, 1000 * MIB, Some(0)));
     }
 
-    /// If a follower with a slow disk has applied transaction 100 but logged only 97, a snapshot that begins now
-    /// contains everything up to 100, so the new log file must begin with 101. The store relies on this to notice a
+    /// Suppose a follower with a slow disk has applied transaction 100 but logged only up to 97. A snapshot started now
+    /// contains everything up to 100, so the new log file must begin with 101. The store relies on this to detect a
     /// missing log file.
     #[test]
     fn new_log_file_begins_after_the_end_of_the_snapshot() {
@@ -578,7 +580,7 @@ mod tests {
             };
             let written = std::thread::scope(|scope| {
                 let writing = scope.spawn(|| write_capture(shared, &work, &taken));
-                // Wait until the snapshot is blocked on the log.
+                // Wait until the snapshot thread is blocked waiting for its last transaction to be logged.
                 while work.changed.notify_all() == 0 {
                     assert!(!writing.is_finished(), "the log lacks a transaction of the snapshot");
                     std::thread::yield_now();
@@ -598,7 +600,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut snapshots = Snapshots::start(&server.shared).unwrap();
-        // Capture a tree other than the server's own, to make the snapshot thread panic.
+        // Start a snapshot of a tree that does not belong to the server. This makes the snapshot thread panic.
         let mut other = Tree::new(server.shared.replica.read().tree().settings().clone());
         snapshots.begin(&mut other, 0, [0, 0], None);
         assert_eq!(end_of(server).unwrap_err().code, ExitCode::UnexpectedError);

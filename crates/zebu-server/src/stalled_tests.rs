@@ -63,8 +63,8 @@ impl Running {
         until("requests in work", || self.server.shared.limits.outstanding() == count);
     }
 
-    /// Waits until a connection is throttled, and then for another `ms` milliseconds. This gives the server time to
-    /// read the requests of other connections.
+    /// Waits until the server throttles a connection, then waits another `ms` milliseconds. The extra delay gives the
+    /// server time to read requests from other connections.
     fn wait_throttled(&self, ms: u64) {
         let shared = &self.server.shared;
         until("somebody waits", || shared.stats.requests.throttle_waits.get() > 0);
@@ -96,7 +96,7 @@ fn requests_above_the_throttle_wait_for_their_turn() {
     assert_eq!(running.server.shared.stats.requests.throttled.get(), 0);
 }
 
-/// A connection must not miss its wakeup, even if the wakeup comes just as the connection starts waiting.
+/// A waiting connection must always be woken, even if the wakeup is sent just as the connection starts to wait.
 #[test]
 fn no_turn_is_missed() {
     let running = start(throttle_one);
@@ -236,8 +236,8 @@ impl Running {
     fn hold_up(&self, client: &mut Client, request: (i32, &[u8]), ms: u64) {
         let shared = &self.server.shared;
         let first = self.stall();
-        // The node thread is already stalled, so this event and the request both wait in the queue. Once released, the
-        // thread takes both in one batch and stalls again on this event.
+        // The node thread is already stalled, so the request and this second stall event are both queued. Once
+        // released, the thread takes both in one batch and then stalls again.
         let (release, released) = channel::<()>();
         let (stalled, has_stalled) = channel();
         shared.queue.push(NodeEvent::Inspect(Box::new(move |_| {
@@ -310,8 +310,9 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// The node thread cannot wait for a client to read its replies, so it must not answer requests for large child lists.
-/// Otherwise, it would have to disconnect a client that follows a write with requests for 64 MiB of such lists.
+/// The node thread must not answer `getChildren` requests with large replies, because it cannot wait for a client to
+/// read them. If it did answer them, it would have to disconnect a client that sends a write followed by requests for
+/// 64 MiB of child lists.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -355,7 +356,8 @@ fn clients_are_served_while_another_thread_reads_a_long_list() {
     }
     let shared = &running.server.shared;
     let generation = shared.replica.tree_generation();
-    // Pass a time far in the future, so that the child list is not evicted as unused before the first request.
+    // Give the cached child list a timestamp far in the future, so that it is not evicted before the first request
+    // arrives.
     let list = shared.long_lists.get("/long".to_owned(), generation, Millis(u64::MAX));
     let reading = list.listing.lock();
     let mut lister = Client::new(running.address, 30_000);
@@ -405,8 +407,8 @@ fn a_server_ends_although_a_word_waits_for_its_node() {
     running.server.stop();
 }
 
-/// Tests a server that cannot create its next log file, which it needs for the first transaction after session
-/// creation.
+/// Tests a server that fails to create a new log file. The server needs that file for the first transaction after the
+/// client's session is created.
 fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     let running = start(|config| config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1));
     let mut client = Client::new(running.address, 30_000);

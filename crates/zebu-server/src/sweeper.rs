@@ -23,8 +23,8 @@ mod replaced;
 enum Fault {
     /// The client is not reading its replies, and memory is low.
     Stalled,
-    /// The client is neither finishing its request nor reading its replies, and other clients are waiting for the
-    /// memory that the request holds.
+    /// The client has sent only part of a request and is not reading its replies. Meanwhile, other clients are waiting
+    /// for the memory that the partial request holds.
     Unfinished,
     /// The client did not establish a session in time.
     NoSession,
@@ -66,8 +66,9 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
         is_tight: shared.limits.is_tight(),
         is_crowded: shared.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
-        // Only followers and observers close silent connections; on other servers the session itself expires. Do not
-        // close them right after the process was paused, because client messages may still be waiting in the sockets.
+        // Only followers and observers close the connections of silent clients. Other servers expire the session
+        // instead. Skip this check right after the server process was stalled, because client messages may still be
+        // waiting unread in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
             && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
@@ -126,8 +127,8 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // Treat the client as alive: the server does not read its pings while it has a backlog of replies, or while its
-        // next request or reply is waiting for memory.
+        // Treat the client as alive even though no pings were seen. The server stops reading from a client that has a
+        // backlog of replies, or whose next request or reply is waiting for memory.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);

@@ -30,8 +30,9 @@ pub(crate) fn guarded(
     })
 }
 
-/// Guard that every task holds: if the task panics, the server stops. Without the guard, the runtime would only drop
-/// the task, and the task's connection would stay registered. (Wrapping each task instead would double its size.)
+/// A guard that stops the server if the async task holding it panics. Every task holds one. Without it, the runtime
+/// would just drop the task and leave its connection registered. (Wrapping each task to catch panics would double the
+/// task's size.)
 pub(crate) struct PanicGuard(Arc<Shared>);
 
 impl PanicGuard {

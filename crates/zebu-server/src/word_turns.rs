@@ -13,8 +13,8 @@ pub(crate) struct WordTurns {
 }
 
 impl WordTurns {
-    /// Allows one command of each kind to run at a time. Each kind then uses at most one core, and `mntr` never waits
-    /// for a slow command such as `dump`.
+    /// Allows only one slow four-letter command of each kind (file system reads, or long lists) to run at a time. Each
+    /// kind then uses at most one core, and `mntr` never waits for a slow command such as `dump`.
     pub(crate) fn new() -> Self {
         Self {
             files: Arc::new(Semaphore::new(1)),

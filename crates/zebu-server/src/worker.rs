@@ -151,7 +151,7 @@ async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
             let Some(mut client) = Client::new(&shared, accepted) else {
                 continue;
             };
-            // Move only the client into the task, to keep the task small. There is one task per connection.
+            // Capture only `client` in the task. There is one task per connection, so tasks must stay small.
             tokio::task::spawn_local(async move {
                 let _guard = client.panic_guard();
                 client.run().await;

@@ -11,32 +11,34 @@ use zebu_member::Fault;
 pub enum Bug {
     /// A server reports its log as durable before it is.
     AckBeforeFlush,
-    /// A server does not save its history's epoch (`currentEpoch`).
+    /// A server does not save `currentEpoch`, the epoch of the leader that it last synchronized with.
     EpochNotSaved,
-    /// ZOOKEEPER-3023, 3911, 4646: `NEWLEADER` is acknowledged before the history is durable.
+    /// ZOOKEEPER-3023, 3911, 4646: a learner acknowledges `NEWLEADER` before the transactions received from the leader
+    /// are durable.
     HistoryAckedBeforeDurable,
-    /// ZOOKEEPER-4685: followers acknowledge each transaction in the history before acknowledging the history as a
-    /// whole. The leader mistakes the first of these for the `NEWLEADER` acknowledgement.
+    /// ZOOKEEPER-4685: during synchronization, a follower acknowledges each transaction individually before it
+    /// acknowledges `NEWLEADER`. The leader mistakes the first acknowledgement for that of `NEWLEADER`.
     FirstAckIsTheHistorys,
     /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
     /// `UPTODATE`. Java leaders send commits in that window; simulated leaders do so in every other run.
     CommitBehindNewLeader,
-    /// ZOOKEEPER-4643: `currentEpoch` is saved before the history.
+    /// ZOOKEEPER-4643: a learner saves `currentEpoch` before it saves the transactions received from the leader.
     EpochBeforeHistory,
     /// ZOOKEEPER-4837: a server keeps a snapshot that contains transactions truncated from the log.
     SnapshotSurvivesTruncation,
     /// When a log is truncated to a zxid it does not contain, the first record after that zxid wrongly survives.
     FirstRecordSurvivesTruncation,
-    /// A leader orders a learner to truncate to a transaction that may not be in the learner's log, for example because
-    /// it arrived in a snapshot. A Java learner then keeps a transaction that was never committed.
+    /// A leader tells a learner to truncate its log back to a transaction that may not be in that log, for example
+    /// because the learner received it in a snapshot. A Java learner then keeps a transaction that was never committed.
     TruncatesAnywhere,
-    /// ZOOKEEPER-5094: after an interrupted synchronization, a server treats the transactions received so far as its
-    /// history, although they are only in memory.
+    /// ZOOKEEPER-5094: after an interrupted synchronization, a server claims to have the transactions it received so
+    /// far, although they are only in memory.
     AbortedSyncKept,
-    /// A leader works out which transactions a learner is missing, but does not register the learner for new proposals
-    /// until later.
+    /// A leader works out which transactions a learner is missing, but only later starts sending it new proposals. The
+    /// learner misses the proposals made in between.
     RegisteredLate,
-    /// ZOOKEEPER-3642, 2872: a server treats a leader's snapshot as its history before the snapshot is on disk.
+    /// ZOOKEEPER-3642, 2872: a server claims to have the transactions in a leader's snapshot before that snapshot is on
+    /// disk.
     SnapshotNotDurable,
     /// ZOOKEEPER-4925: a new leader fails to send learners the transactions it received while synchronizing with an
     /// earlier leader.
@@ -44,7 +46,7 @@ pub enum Bug {
     /// ZOOKEEPER-2846: a server keeps its old log when it installs a leader's snapshot. Later, it sends learners
     /// transactions from that log, despite the gap between the log and the snapshot.
     HoleInLogOnDisk,
-    /// ZOOKEEPER-3104: `NEWLEADER` is sent before the tree.
+    /// ZOOKEEPER-3104: a leader sends `NEWLEADER` to a learner before it sends the snapshot of its tree.
     NewLeaderBeforeTree,
     /// ZOOKEEPER-1277, 2789, 4883: a leader does not check for zxid counter overflow.
     CounterRunsOn,
@@ -55,17 +57,19 @@ pub enum Bug {
     /// ZOOKEEPER-2845, 4712, 4541, 4502: in its vote, a server reports its last applied transaction instead of its last
     /// logged one.
     VotesBeforeLogEnds,
-    /// ZOOKEEPER-2355: a server fails while handling a proposal, then reports that proposal as the end of its history.
+    /// ZOOKEEPER-2355: a server fails to process a proposal, but then reports that proposal as its last transaction.
     LastSeenReported,
     /// ZOOKEEPER-261, 2325: a server votes even though its disk was wiped.
     WipedVotes,
-    /// A wiped server votes after a restart, although it has received only the leader's tree and not the leader's epoch.
+    /// A server whose disk was wiped restarts partway through synchronization, and votes. It has received the leader's
+    /// tree by then, but not the leader's epoch.
     HalfRefilledVotes,
-    /// A server retries a failed write or fsync in a new file.
+    /// After a write or fsync fails, a server retries it in a new file instead of stopping.
     FailedFsyncRetried,
     /// A server follows a leader from an older epoch, and the leader accepts it.
     EpochGoesBack,
-    /// After its process was paused, a leader steps down without first proposing the transactions that it has prepared.
+    /// After its process was paused, a leader steps down without proposing the transactions that it had already
+    /// prepared.
     ProposedLate,
     /// A learner accepts any reconnecting client's session without asking the leader whether the session exists.
     SessionsUnasked,
@@ -78,17 +82,18 @@ pub enum Bug {
     /// A server does not save the last proposed ensemble configuration. After a restart, it knows only the committed
     /// one.
     LastSeenForgotten,
-    /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement on a later
-    /// start, even though another ZooKeeper implementation has used the directory in between.
+    /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement at a later
+    /// startup, even though Java ZooKeeper has used the data directory in the meantime.
     InstallCompletedLate,
-    /// ZOOKEEPER-4643: before a learner has the leader's history, it saves the leader's epoch in the file that Java
-    /// reads. A Java server started on these files then claims to have that epoch's history.
+    /// ZOOKEEPER-4643: a learner saves the leader's epoch in the file that Java ZooKeeper reads before it has received
+    /// the leader's transactions. A Java server started on these files then wrongly claims to be synchronized with that
+    /// epoch's leader.
     EpochClaimedEarly,
     /// A server saves a leader's tree under a file name that only zebu recognizes.
     SnapshotOfOneProgram,
     /// ZOOKEEPER-4026: a create in a multi is logged as a create2, which servers of older releases skip.
     CreateSkippedInMulti,
-    /// A learner fails to notice that its result from applying a transaction differs from the leader's.
+    /// A learner applies a transaction, gets a different result than the leader did, and does not notice.
     DivergenceUnnoticed,
     /// A server fails to detect at startup that its newest log file was deleted.
     LostLogUnnoticed,
@@ -96,7 +101,8 @@ pub enum Bug {
     NeverRests,
     /// A leader writes its log in its main loop, so all servers have to wait for the leader's disk.
     LeaderWaitsForItsDisk,
-    /// An observer without a log becomes a voter, and votes or leads with a history that is only in memory.
+    /// An observer that keeps no log becomes a voter. It then votes or leads on the basis of transactions that it has
+    /// only in memory.
     MemoryVouchedFor,
     /// An observer without a log becomes a voter and resumes logging, leaving a gap in the log.
     LogContinuedAfterGap,
@@ -106,13 +112,14 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server forgets a configuration change that is in its log, because it overwrites the saved configuration with a
-    /// later one from the leader that it has not logged yet.
+    /// A server forgets a configuration change that is in its log. It overwrites the saved copy of that configuration
+    /// with a newer one from the leader, before it has logged the newer one.
     LoggedListReplaced,
-    /// A server forgets a configuration change that is still in its log, without waiting until the leader's tree has
-    /// replaced that log.
+    /// A server that is receiving the leader's tree forgets a logged configuration change too early, before the tree
+    /// has replaced its log.
     LoggedListDropped,
-    /// A follower forwards a late write from an observer after the client has moved to another server.
+    /// A follower forwards a delayed write from an observer, even though the client that sent it has since moved to
+    /// another server.
     LateWritePassedOn,
     /// After its process was paused, a server treats other servers as unresponsive without first reading the messages
     /// they sent during the pause.

@@ -18,7 +18,8 @@ use crate::server::{Dump, Machine, Stored, copy_of, load, write_snapshot, write_
 /// State used only for injecting [`Bug`] faults.
 #[derive(Debug, Default)]
 pub(crate) struct Wrong {
-    /// Proposals that a leader has sent between DIFF, TRUNC or SNAP and `NEWLEADER`.
+    /// The proposals that a leader sent during synchronization: after `DIFF`, `TRUNC` or `SNAP`, and before
+    /// `NEWLEADER`.
     pub(crate) sync: Vec<Proposal>,
     /// All transactions that this server has ever received in a synchronization.
     pub(crate) synced: BTreeSet<Zxid>,
@@ -26,7 +27,7 @@ pub(crate) struct Wrong {
     pub(crate) failed_over: Option<Proposal>,
     /// An accepted epoch whose write is delayed until the current epoch has been saved ([`Bug::EpochFilesSwapped`]).
     accepted: Option<Epoch>,
-    /// The transaction this server takes to be the end of its history, although the log on disk may go further.
+    /// The zxid that this server believes is its last transaction, although the log on disk may contain later ones.
     truncated: Option<Zxid>,
     /// Whether the disk has ever been nearly full while this process was running.
     pub(crate) was_low: bool,
@@ -41,8 +42,8 @@ impl Machine {
                 self.wrong.accepted = Some(epoch);
                 return Ok(());
             }
-            // Injected fault: the server saves only the leader's own epoch, not the earlier epochs in the leader's
-            // history.
+            // Injected fault: save only the leader's own epoch as `currentEpoch`. Skip the earlier epochs that the
+            // server passes through while logging the leader's transactions.
             (Some(Bug::EpochClaimedEarly), EpochFile::Current) if epoch < self.accepted => return Ok(()),
             _ => self.store.write_epoch(file, epoch)?,
         }
@@ -161,7 +162,7 @@ impl Machine {
             // Injected fault: a server keeps its log when it receives a newer tree, leaving a gap between the end of
             // the log and the tree.
             Some(Bug::HoleInLogOnDisk) if is_ahead => write_snapshot(&self.store, received),
-            // A Java server keeps its old log if the received tree is ahead of it.
+            // A Java server keeps its old log if the tree that it receives is newer than the end of that log.
             _ if self.is_java && is_ahead => {
                 write_snapshot(&self.store, received)?;
                 let epoch = received.zxid.epoch();
@@ -194,7 +195,8 @@ impl Machine {
     }
 }
 
-/// Truncates the log after `last`. Does nothing if the files on disk do not allow this.
+/// Removes all transactions after `last` from the log. Does nothing if the store reports that this truncation is
+/// impossible.
 fn cut_files(store: &Store, last: Zxid) -> Stored<()> {
     match store.truncate_log(last) {
         Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),

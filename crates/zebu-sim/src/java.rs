@@ -22,7 +22,7 @@ pub(crate) struct Standing {
     pub(crate) last: Zxid,
     /// A fingerprint of the tree and its sessions.
     pub(crate) state: u64,
-    /// The epoch that the server claims for its history in elections.
+    /// The `currentEpoch` value that the server reports in elections.
     pub(crate) current: Epoch,
 }
 
@@ -41,7 +41,8 @@ pub(crate) fn start(disk: &SimDisk) -> Result<Standing, Refusal> {
     })
 }
 
-/// Returns the files whose names Java reads as `<prefix>.<zxid>`, oldest first. Java ignores any text after the zxid.
+/// Returns the files that Java ZooKeeper would recognize as `<prefix>.<zxid>`, oldest first. Java ignores any text
+/// after the zxid.
 pub(crate) fn files(disk: &SimDisk, prefix: &str) -> Vec<(Zxid, PathBuf)> {
     java::files(disk, Path::new(DIR), prefix)
 }

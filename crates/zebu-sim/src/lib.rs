@@ -60,7 +60,8 @@ pub struct Plan {
     pub strangers: usize,
     /// Maximum time between membership changes, in virtual milliseconds; `None` for a fixed membership.
     pub change_ms_max: Option<u64>,
-    /// Voter weights for each group, in voter order. Empty if there are no groups.
+    /// The weight of each voter in a hierarchical quorum, with one list per group and voters in order. Empty if there
+    /// are no groups.
     pub groups: &'static [&'static [u64]],
     /// Number of clients.
     pub clients: usize,
@@ -72,8 +73,8 @@ pub struct Plan {
     pub has_observer_masters: bool,
     /// Whether observers write a log and snapshots (`syncEnabled`).
     pub observers_write_log: bool,
-    /// Enables three kinds of fault: switching between zebu and Java on restart, interruptions while installing a
-    /// leader's tree, and lost log files.
+    /// Enables three kinds of fault: servers restart as the other implementation (zebu or Java), are interrupted while
+    /// saving a tree received from the leader, or lose log files.
     pub is_mixed: bool,
     /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,
@@ -81,12 +82,13 @@ pub struct Plan {
     pub fault_ms_max: u64,
     /// Maximum interval between injected disk space shortages, in virtual milliseconds. `None` disables them.
     pub low_disk_ms_max: Option<u64>,
-    /// How far a server's disk may lag behind while other servers commit transactions, measured in bytes of
-    /// transactions not yet logged.
+    /// Maximum total size, in bytes, of the transactions that a server has not yet logged. This limits how far its disk
+    /// may fall behind the rest of the ensemble.
     pub unlogged_bytes_max: usize,
-    /// Zxid counter value at which an epoch is exhausted. `None` uses the real limit.
+    /// The zxid counter value at which a leader runs out of zxids and a new epoch must begin. `None` uses the real
+    /// limit.
     pub counter_end: Option<u32>,
-    /// Maximum time to send one chunk of a tree, in virtual milliseconds.
+    /// Maximum time to send one chunk of the leader's tree to a learner, in virtual milliseconds.
     pub piece_ms_max: u64,
     /// Maximum time between client requests, in virtual milliseconds.
     pub request_ms_max: u64,
@@ -352,7 +354,7 @@ pub struct Report {
     pub refused: u64,
     /// Number of startups at which a Java server would have loaded the same state as zebu.
     pub starts_for_both: u64,
-    /// Number of times that a server was started as a Java server.
+    /// Number of times that a server was started as a simulated Java ZooKeeper server.
     pub java_starts: u64,
     /// Number of times that a server refused to start because an operator had deleted its newest log file.
     pub lost_logs: u64,

@@ -1,4 +1,4 @@
-//! A simulated server process: an ensemble member and its environment.
+//! A simulated server process: the real protocol code, together with its simulated disk and connections.
 
 mod files;
 mod machine;
@@ -29,10 +29,10 @@ pub(crate) const NEW_SERVER_MARKER: &str = "/data/initialize";
 pub(crate) struct Process {
     pub(crate) member: Member<Machine>,
     pub(crate) machine: Machine,
-    /// Whether the member has input that it has not processed yet.
+    /// Whether the server's protocol code has input that it has not processed yet.
     pub(crate) is_turn_due: bool,
-    /// Number of consecutive times that the member has run and then asked to run again immediately. A high count means
-    /// that the server is in a busy loop.
+    /// Number of consecutive times that the protocol code has run and then asked to run again immediately. A high count
+    /// means that the server is in a busy loop.
     pub(crate) restless_turns: u32,
     /// When to stop waiting for other servers during shutdown. Set when an operator stops the process.
     pub(crate) ends_by: Option<u64>,
@@ -49,11 +49,14 @@ pub(crate) struct Setup {
     pub(crate) bug: Option<Bug>,
     /// Whether the server writes its files the way a Java server does.
     pub(crate) is_java: bool,
-    /// Whether to inject frequent power failures while the server installs or logs a leader's history.
+    /// Whether to inject frequent power failures while the server saves the tree or transactions that it receives
+    /// during synchronization.
     pub(crate) is_interrupted: bool,
-    /// Whether the server acknowledges each transaction in a history before acknowledging the history as a whole.
+    /// Whether the server acknowledges each transaction individually during synchronization, before it acknowledges
+    /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// A tree that replaces the files on disk before the server starts ([`Bug::InstallCompletedLate`]).
+    /// A leader's tree that the server had not finished saving when it last stopped. With
+    /// [`Bug::InstallCompletedLate`], it replaces the files on disk at startup.
     pub(crate) interrupted: Option<Dump>,
 }
 

@@ -31,7 +31,7 @@ fn campaign(name: &str, ordinary: u64) -> Report {
         }
     }
     println!("{total:?}");
-    // Check that enough has happened, because a campaign with little activity would prove nothing.
+    // Check that enough writes were acknowledged, because simulations with little activity would prove nothing.
     assert!(total.acknowledged > seeds * 15, "{total:?}");
     total
 }
@@ -269,8 +269,8 @@ fn faults_of_programs_that_show_rarely_are_found() {
     are_found(&LATE);
 }
 
-/// Every fault must be listed in `SOON` or `LATE`, or be covered by a scenario. Scenarios create situations that are
-/// too rare in random runs.
+/// Every injectable fault must be tested, either by random simulations (listed in `SOON` or `LATE`) or by a scripted
+/// scenario. Scenarios create situations that are too rare in random runs.
 #[test]
 fn every_fault_of_a_program_is_looked_for() {
     let looked_for = |bug| SOON.iter().chain(&LATE).any(|(known, ..)| *known == bug);

@@ -13,7 +13,8 @@ use zebu_proto::txn::TxnRecord;
 use zebu_proto::{AclList, SessionId, Value, Zxid};
 use zebu_store::{Compression, RealDisk, RecoverySink, Sections, SinkError, SnapshotDigest, Store, StoreOptions};
 
-/// The old snapshot's contents, re-encoded for the new snapshot, and the transactions that follow.
+/// The data being copied: the source snapshot's contents, re-encoded for the new snapshot, and the transactions logged
+/// after it.
 #[derive(Default)]
 struct Copy {
     sessions: (i32, Vec<u8>),

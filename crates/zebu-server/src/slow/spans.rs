@@ -37,7 +37,7 @@ pub(super) struct Traced {
     pub(super) request: Observed,
     /// Wall-clock time at which the request was received.
     pub(super) received: WallMillis,
-    /// Name and duration in milliseconds of each stage, in order.
+    /// The name and duration of each stage of processing the request, in order. Durations are in milliseconds.
     pub(super) stages: [(&'static str, u64); 6],
 }
 

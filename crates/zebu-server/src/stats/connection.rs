@@ -52,8 +52,8 @@ impl ConnStats {
         }
     }
 
-    /// Records the replies to several requests that were answered together. `latency` covers all of them; `last` and
-    /// `last_latency_ms` describe the last one.
+    /// Records that a batch of requests was answered. `latency` summarizes the whole batch. `last` and
+    /// `last_latency_ms` describe the last request in it.
     pub(crate) fn answered(&mut self, last: &Answered, latency: &Reading, last_latency_ms: u64, now: Millis) {
         self.latency.merge(latency);
         self.last_latency_ms = last_latency_ms;

@@ -89,7 +89,8 @@ pub(crate) struct ConnectionCounts {
     pub(crate) dropped: Counter,
     /// Number of connections closed because they did not request a session in time.
     pub(crate) sessionless_expired: Counter,
-    /// Number of tokens missing from the connection throttle's token bucket, sampled at each accepted handshake.
+    /// How far the connection throttle's token bucket is below its capacity, in tokens. Sampled at each accepted
+    /// handshake.
     pub(crate) token_deficit: Distribution,
 }
 
@@ -109,21 +110,21 @@ impl ConnectionCounts {
 pub(crate) struct RequestCounts {
     /// Number of failed authentications: TLS handshakes, wrong passwords, unknown schemes.
     pub(crate) auth_failed: Counter,
-    /// Counts of authentication attempts with the `ensemble` scheme: with the right ensemble name, with a wrong name,
-    /// and with no name.
+    /// Counts of authentication attempts that use the `ensemble` scheme, by outcome: the client gave the right ensemble
+    /// name, a wrong name, or no name.
     pub(crate) ensemble_names_matched: Counter,
     pub(crate) ensemble_names_refused: Counter,
     pub(crate) ensemble_names_skipped: Counter,
     /// Number of times a connection had to wait because too many requests were in flight.
     pub(crate) throttle_waits: Counter,
-    /// Time spent in each wait caused by too many in-flight requests, in milliseconds.
+    /// How long a connection waited each time too many requests were in flight, in milliseconds.
     pub(crate) throttled_ms: Distribution,
     /// Number of requests refused because they had waited too long.
     pub(crate) throttled: Counter,
     /// Number of requests dropped because they had waited longer than their session's timeout.
     pub(crate) stale_dropped: Counter,
-    /// Number of requests whose connection closed before the reply was sent. `unanswered` counts writes known to have
-    /// been applied anyway; `abandoned` counts the rest.
+    /// Counts of requests whose connection closed before the reply was sent. `unanswered` counts the writes that are
+    /// known to have been applied anyway. `abandoned` counts all other such requests.
     pub(crate) abandoned: Counter,
     pub(crate) unanswered: Counter,
     /// Number of large requests refused because there was not enough memory.
@@ -157,12 +158,14 @@ pub(crate) struct NodeCounts {
     pub(crate) readers_us: Distribution,
     /// Latency of reads that have to wait for an earlier request from the same client, in milliseconds.
     pub(crate) waiting_read_ms: Distribution,
-    /// Duration of each pause in which the process had work to do but did not run, in milliseconds.
+    /// Duration of each process stall, in milliseconds. A stall is a period in which the process had work to do but did
+    /// not run.
     pub(crate) pause_ms: Distribution,
 }
 
-/// Transaction latencies between stages, in milliseconds. If another server is the leader, latencies measured from a
-/// transaction's preparation depend on both servers' clocks.
+/// How long transactions take to get from one processing stage to another, in milliseconds. Some latencies start when
+/// the leader prepares the transaction. On any other server, these are affected by clock differences between that
+/// server and the leader.
 #[derive(Default)]
 pub(crate) struct TxnTimes {
     /// Time from when this server prepares or receives a transaction until its flush to disk starts.
@@ -199,8 +202,8 @@ pub(crate) struct EnsembleCounts {
     /// sending the whole tree (`snapshots`).
     pub(crate) diffs: Counter,
     pub(crate) snapshots: Counter,
-    /// Number of concurrent learner synchronizations of each kind (diff or snapshot), sampled whenever one starts or
-    /// ends.
+    /// Number of learners being synchronized at the same time, counted separately for diffs and snapshots. Sampled
+    /// whenever a synchronization starts or ends.
     pub(crate) diffs_in_flight: Distribution,
     pub(crate) snapshots_in_flight: Distribution,
     /// How long this follower takes to send committed transactions to its observers, in microseconds.
@@ -216,26 +219,26 @@ pub(crate) struct EnsembleCounts {
     /// Time from preparing a transaction until a learner acknowledges it, in milliseconds, keyed by server id.
     pub(crate) acks: Mutex<BTreeMap<i64, Distribution>>,
     pub(crate) learner_queues: LearnerQueues,
-    /// Value of `LeaderStats::divergences` at the last reset, subtracted when the count is reported. The counter itself
-    /// is never reset, because the node thread needs the total.
+    /// The value that `LeaderStats::divergences` had when the statistics were last reset. It is subtracted from the
+    /// reported count. The counter itself is never reset, because the node thread needs the total.
     pub(crate) divergences_before: AtomicU64,
 }
 
 /// Admin server counters.
 #[derive(Default)]
 pub(crate) struct AdminCounts {
-    /// Number of requested snapshots that failed, and number of snapshot requests refused for arriving too soon after
-    /// the last accepted one.
+    /// Counts of on-demand snapshots that failed, and of snapshot requests that were refused because they came too soon
+    /// after the last accepted request.
     pub(crate) snapshots_failed: Counter,
     pub(crate) snapshots_limited: Counter,
-    /// Counts of failed restores, and of restore requests refused because another restore was in progress or too
-    /// recent.
+    /// Counts of failed restores, and of restore requests that were refused because another restore was in progress or
+    /// had happened too recently.
     pub(crate) restores_failed: Counter,
     pub(crate) restores_limited: Counter,
     /// Duration of each successful restore, in milliseconds.
     pub(crate) restore_ms: Distribution,
-    /// Number of plain-text connections to a port that also accepts TLS. The admin server starts counting as soon as it
-    /// is up, and sets this field once the data is loaded.
+    /// Number of plain-text connections to the admin port when that port also accepts TLS. The admin server counts them
+    /// from the moment it starts, but stores its counter here only after the server has loaded its data.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 
@@ -273,8 +276,8 @@ impl ServerStats {
         }
     }
 
-    /// Returns the resettable counters. As in Java ZooKeeper, these exclude failed authentications and slow log
-    /// flushes. Source: `ServerStats.reset`.
+    /// Returns the counters that a statistics reset clears. As in Java ZooKeeper, the counts of failed authentications
+    /// and slow log flushes are not cleared. Source: `ServerStats.reset`.
     fn counters(&self) -> Vec<&Counter> {
         let Self {
             connections,

@@ -17,7 +17,7 @@ const NAMES_MAX: u64 = 96;
 /// node name.
 const OTHERS: &str = "/others";
 
-/// Sizes keyed by top-level node. Lookups take no lock, and entries are never removed.
+/// A hash table of read or write sizes, keyed by top-level node. Lookups take no lock, and entries are never removed.
 #[derive(Default)]
 pub(crate) struct Namespaces {
     hash: RandomState,
@@ -32,7 +32,7 @@ struct Namespace {
 }
 
 impl Namespaces {
-    /// Adds sizes for one top-level node. `name` has no slash.
+    /// Adds read or write sizes to the totals for the top-level node `name`, which is given without a slash.
     pub(super) fn add(&self, name: &[u8], sizes: &Reading) {
         self.place(name).add_reading(sizes);
     }
@@ -64,8 +64,8 @@ impl Namespaces {
         &self.others
     }
 
-    /// Returns the sizes for each top-level node, in alphabetical order. The last entry covers all nodes that are not
-    /// in the table.
+    /// Returns the size statistics of each top-level node, sorted by name. The last entry combines all nodes that did
+    /// not fit in the table.
     pub(crate) fn read(&self) -> Vec<(String, Reading)> {
         let places = self.places.get().into_iter().flat_map(|places| places.iter());
         let mut all: Vec<_> = places
@@ -90,9 +90,9 @@ impl Namespaces {
     }
 }
 
-/// Number of reads at the start of each batch whose paths are always examined. After that, only one read in every
-/// [`READS_PER_SAMPLE`] is examined, and it stands in for the rest. A server answers millions of reads per second, so
-/// examining every path would cost a few percent of throughput.
+/// Number of reads at the start of each batch that are all measured. After these, only one read in every
+/// [`READS_PER_SAMPLE`] is measured, and the skipped reads are assumed to be like it. A server answers millions of
+/// reads per second, so examining every path would cost a few percent of throughput.
 const EXACT_READS: u64 = 8;
 const READS_PER_SAMPLE: u64 = 16;
 
@@ -189,7 +189,7 @@ impl<'a> Collected<'a> {
         !self.name.is_empty() && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))
     }
 
-    /// Adds the collected sizes to the table, and resets them to zero.
+    /// Adds the locally collected sizes to the shared per-node statistics, then clears the local totals.
     pub(crate) fn report(&mut self, to: &Namespaces) {
         if self.sizes.count > 0 {
             self.sizes.add(self.last, std::mem::take(&mut self.skipped));

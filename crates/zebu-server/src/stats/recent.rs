@@ -30,8 +30,8 @@ impl Copies {
         self.0.push_back(counts[..length].into());
     }
 
-    /// Subtracts the oldest copy from the current counts. Does nothing until there are enough copies, for example in
-    /// the first few minutes after startup.
+    /// Subtracts the oldest saved copy of the histogram from `counts`, leaving only recent values. Does nothing until
+    /// the full number of copies has been saved, which takes several minutes after startup.
     pub(super) fn subtract_oldest(&self, counts: &mut [u64]) {
         let Some(oldest) = self.0.front().filter(|_| self.0.len() == COPIES) else {
             return;

@@ -95,7 +95,7 @@ impl Replies {
         self.op_count += 1;
     }
 
-    /// Adds the collected statistics to `stats`, and resets them to zero.
+    /// Adds the accumulated reply statistics to `stats`, then clears this accumulator.
     pub(crate) fn report(&mut self, stats: &ServerStats) {
         if self.count == 0 {
             return;

@@ -94,7 +94,8 @@ impl Summary {
     }
 }
 
-/// A summary of the measurements for either a whole [`Distribution`] or a single connection.
+/// The minimum, maximum, sum and count of a set of measurements, such as those of a [`Distribution`] or of one
+/// connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) min: u64,
@@ -157,7 +158,8 @@ const BUCKETS: usize = 16 + 28 * STEPS;
 #[derive(Default)]
 pub(crate) struct Distribution {
     summary: Summary,
-    /// Allocated on first use: a server has dozens of distributions, and most belong to roles it does not hold.
+    /// The histogram buckets. They are allocated on first use, because a server has dozens of distributions and most
+    /// apply only to other server roles.
     buckets: OnceLock<Box<[AtomicU64; BUCKETS]>>,
     /// Earlier values of `buckets`.
     copies: Mutex<Copies>,
@@ -193,7 +195,8 @@ impl Distribution {
         has_any.then(|| self.quantiles_of(&counts, shares))
     }
 
-    /// Copies the histogram, for [`Distribution::recent_quantiles`].
+    /// Saves a copy of the current histogram, which [`Distribution::recent_quantiles`] later uses to exclude old
+    /// values.
     pub(super) fn keep_copy(&self) {
         let mut copies = self.copies.lock();
         copies.add(&self.counts());
@@ -209,7 +212,8 @@ impl Distribution {
             .map_or(0, |buckets| buckets[bucket].load(Ordering::Relaxed))
     }
 
-    /// Computes quantiles from `counts`, which covers some or all of this distribution's measurements.
+    /// Computes quantiles from the histogram bucket counts in `counts`. These may cover all of this distribution's
+    /// measurements or only some.
     fn quantiles_of<const N: usize>(&self, counts: &[u64], shares: [f64; N]) -> [u64; N] {
         let all: u64 = counts.iter().sum();
         let reading = self.read();

@@ -13,15 +13,16 @@ use zebu_proto::Value;
 use crate::conn::Conn;
 use crate::shared::Shared;
 
-/// Number of connections to examine before yielding to other tasks on this thread. Each connection holds at most about
-/// 100 values.
+/// Number of connections to examine before yielding to other tasks on this thread. The unsent replies of one connection
+/// refer to at most about 100 node values.
 const CONNECTIONS_AT_ONCE: usize = 64;
-/// Pause after a measurement, as a multiple of the measurement's duration.
+/// How long to wait between memory measurements, as a multiple of the time that the last measurement took.
 const PAUSE: u32 = 10;
 
 /// The result of the last measurement.
 pub(super) struct Replaced {
-    /// Memory used per connection, in bytes. The size of a shared value is split among the connections that hold it.
+    /// Memory that each connection's unsent replies keep alive, in bytes. If several connections hold the same node
+    /// value, its size is split among them.
     by_conn: HashMap<ConnId, usize>,
     next: Instant,
 }
@@ -48,7 +49,7 @@ impl Replaced {
         self.by_conn.get(&conn.id).copied().unwrap_or(0)
     }
 
-    /// Measures the memory held by values that are now referenced only by unsent replies. Does nothing if unsent
+    /// Measures the memory used by old node values that only unsent replies still refer to. Does nothing if unsent
     /// replies share little data with the tree, or if the last measurement was very recent.
     pub(super) async fn measure(&mut self, shared: &Shared) {
         let limits = &shared.limits;
@@ -69,7 +70,7 @@ impl Replaced {
     }
 
     /// Lowers the recorded memory use of connections that have sent their replies or closed since the last measurement.
-    /// Otherwise, memory would still appear low, and the server would keep closing connections until the next
+    /// Otherwise, the server would still seem short of memory, and would keep closing connections until the next
     /// measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();

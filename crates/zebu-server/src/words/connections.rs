@@ -13,7 +13,7 @@ use crate::java_text::Address;
 use crate::shared::Shared;
 use crate::stats::ConnStats;
 
-/// Number of connections copied each time the connection list is locked.
+/// Maximum number of entries copied from the connection list while holding its lock.
 const PAGE: usize = 512;
 
 /// How much detail to show for a connection.
@@ -105,8 +105,8 @@ fn line(conn: &Conn, is_asker: bool, form: Form, out: &mut String) {
     out.push_str(")\n");
 }
 
-/// Returns the interest set of a connection with `unsent` bytes of pending output, as `java.nio.channels.SelectionKey`
-/// bits: 1 for reading and 4 for writing.
+/// Returns the I/O events that a connection is waiting for, as `java.nio.channels.SelectionKey` bits: 1 for reading and
+/// 4 for writing. `unsent` is the number of bytes of pending output.
 pub(crate) fn interests(conn: &Conn, unsent: usize) -> u8 {
     let reading = u8::from(!conn.is_paused.load(Ordering::Relaxed));
     let writing = if unsent > 0 { 4 } else { 0 };

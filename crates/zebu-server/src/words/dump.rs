@@ -19,7 +19,7 @@ use crate::shared::{ServerRole, Shared};
 
 /// Number of sessions that the node thread copies at a time. Copying this many takes about 10 µs.
 const SESSIONS_PAGE: usize = 512;
-/// Number of paths read from the tree each time the tree is locked.
+/// Maximum number of ephemeral node paths read while holding the tree lock.
 const PATHS_PAGE: usize = 256;
 
 type Handles = Vec<Arc<SessionHandle>>;
@@ -41,7 +41,8 @@ impl Sessions {
     }
 }
 
-/// Selects either the global or the local sessions from this server's node.
+/// A function that picks one of the server's two session trackers: the one for global sessions or the one for local
+/// sessions.
 type SelectSessions = fn(&ServerNode) -> &SessionTracker;
 
 async fn sessions(shared: &Shared, select: SelectSessions) -> Option<Handles> {
@@ -83,8 +84,8 @@ pub(super) fn dump(shared: &Shared, sessions: &Sessions, asker: &Conn) -> String
     out
 }
 
-/// Lists the sessions. Servers that expire sessions also show when each one expires; other servers list only the
-/// session timeout. Source: `LeaderSessionTracker.dumpSessions`, `LearnerSessionTracker.dumpSessions`.
+/// Lists the sessions. A server that is responsible for expiring sessions shows when each one expires. Other servers
+/// show only the session timeout. Source: `LeaderSessionTracker.dumpSessions`, `LearnerSessionTracker.dumpSessions`.
 fn dump_sessions(shared: &Shared, sessions: &Sessions, now: Now, out: &mut String) {
     let has_local = shared.has_local_sessions();
     if has_local {
@@ -111,7 +112,7 @@ fn dump_expiring(shared: &Shared, sessions: &[Arc<SessionHandle>], now: Now, out
     Sets::of(shared, sessions).write(now, out, |session| session);
 }
 
-/// Returns the sessions that this server must expire, grouped by expiry time.
+/// Returns the sessions whose expiry this server is responsible for, grouped by expiry time.
 pub(crate) fn expiring(shared: &Shared, sessions: &Sessions) -> BTreeMap<Millis, Vec<SessionId>> {
     let expires_global = matches!(shared.role(), ServerRole::Standalone | ServerRole::Leader);
     let global = if expires_global { &sessions.global[..] } else { &[] };
@@ -152,7 +153,8 @@ fn dump_ephemerals(shared: &Shared, out: &mut String) {
 }
 
 fn dump_connections(shared: &Shared, asker: &Conn, now: Now, out: &mut String) {
-    // Java closes expired connections only at multiples of an interval, so round expiry times up to the next multiple.
+    // Java ZooKeeper checks for expired connections at fixed intervals, so round each expiry time up to a multiple of
+    // that interval.
     let interval_ms = u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1);
     let mut sets = Sets::default();
     connections::for_each_neighbour(shared, asker, |conn| {

@@ -55,7 +55,7 @@ pub(crate) enum Word {
     Srst,
     Srvr,
     Stat,
-    /// Sets the trace mask to the number that follows the four letters.
+    /// Sets the trace mask to the number that the client sends after `stmk`.
     Stmk(i64),
     Wchc,
     Wchp,
@@ -199,7 +199,8 @@ fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Optio
     is_refused.then(|| "This ZooKeeper instance is not currently serving requests\n".into())
 }
 
-/// Returns the reply to send while the server is still loading its data, or `None` if there is no reply.
+/// Returns the reply to a four-letter word that arrives while the server is still loading its data, or `None` if there
+/// is no reply.
 pub(crate) fn answer_while_loading(word: Word, allowed: &FourLetterWords) -> Option<String> {
     refusal(word, allowed, false).or_else(|| match word {
         Word::Ruok => Some("imok".into()),
@@ -224,7 +225,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
         Word::Stmk(mask) => overview::set_trace_mask(shared, mask),
         Word::Srvr => overview::server(shared),
         Word::Srst => {
-            // `srst` also resets the proposal statistics, which the equivalent admin command does not.
+            // `srst` also resets the proposal statistics. The equivalent admin server command does not reset them.
             if shared.role() == ServerRole::Leader {
                 shared.leader_stats.reset_proposals();
             }
@@ -269,8 +270,8 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns whether telnet's Ctrl-C sequence should close the connection without a reply. As in Java ZooKeeper, it does
-/// so only if all four-letter words are allowed, because an allow list cannot name `TelnetClose`.
+/// Returns whether telnet's Ctrl-C sequence should close the connection without a reply. As in Java ZooKeeper, this
+/// requires that all four-letter words are allowed, because `TelnetClose` cannot be allowed individually.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }

@@ -62,7 +62,8 @@ fn numbers(shared: &Shared, out: &mut String) {
     }
 }
 
-/// Returns the number of nodes as Java ZooKeeper counts them. Java counts the root twice, under two names.
+/// Returns the node count that Java ZooKeeper would report. This is one more than the actual count, because Java stores
+/// the root under two names.
 pub(crate) fn node_count(tree: &zebu_tree::Tree) -> usize {
     tree.node_count() + 1
 }

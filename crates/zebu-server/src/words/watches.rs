@@ -11,7 +11,7 @@ use zebu_proto::SessionId;
 
 use crate::shared::Shared;
 
-/// Number of watches copied each time the watch table is locked. Copying this many takes about 100 µs.
+/// Number of watches to copy while holding the watch table's lock. Copying this many takes about 100 µs.
 const PAGE: usize = 2048;
 
 /// Answers `wchs` with the total watch, connection and path counts.

@@ -22,7 +22,7 @@ pub(crate) const CONNECTIONS: usize = 10_000;
 const OTHER_FILES: u64 = 200;
 /// Maximum number of concurrent connection attempts. The listen backlog has only a thousand entries.
 const CONNECTING_MAX: usize = 200;
-/// Number of rounds that the well-behaved client completes while all hostile connections are open.
+/// Number of rounds of requests that the well-behaved client must complete while all hostile connections are open.
 const ROUNDS: u64 = 200;
 /// Size of the attackers' receive buffers. They are small, so that most unread replies stay in the server's memory.
 const RECEIVE_BUFFER_BYTES: u32 = 4096;
@@ -41,7 +41,7 @@ pub(crate) struct Attack {
 
 impl Attack {
     /// Prepares an attack on the server at `address` with the given number of connections. `rounds` reports how many
-    /// rounds the well-behaved client has completed.
+    /// rounds of requests the test's well-behaved client has completed.
     pub(crate) fn new(address: SocketAddr, rounds: watch::Receiver<u64>, connections: usize) -> Self {
         Self {
             address,
@@ -74,7 +74,7 @@ impl Attack {
     }
 
     /// Reports that this attacker is ready. Then waits until all attackers are ready and the well-behaved client has
-    /// completed some more rounds.
+    /// completed further rounds of requests.
     pub(crate) async fn wait_for_all(&self) {
         self.ready.send_modify(|ready| *ready += 1);
         let mut ready = self.ready.subscribe();

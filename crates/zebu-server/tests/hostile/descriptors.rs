@@ -9,7 +9,7 @@ use crate::wire;
 
 /// Maximum number of files that the server may open.
 const FILES: usize = 150;
-/// Number of writes, each of which needs a new log file.
+/// Number of writes in the test. The server is configured to open a new log file for each one.
 const WRITES: i32 = 50;
 
 /// Checks that connections do not use up all file descriptors. A server that cannot open its next log file has to stop.

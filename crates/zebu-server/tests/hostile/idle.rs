@@ -17,8 +17,8 @@ use crate::wire;
 const SESSION_BYTES_MAX: u64 = 2048;
 /// Number of sessions opened before the measurement, so that one-time allocations do not count.
 const WARM_UP: usize = 500;
-/// Number of sessions sending requests at the same time. Kept small so that the warm-up already allocates all the
-/// memory needed to handle the requests.
+/// Number of sessions that send requests at the same time. It is small so that the server allocates all its
+/// request-handling memory during the warm-up, before the measurement starts.
 const AT_ONCE: usize = 20;
 /// Number of requests that each session sends before it becomes idle.
 const REQUESTS: i32 = 100;

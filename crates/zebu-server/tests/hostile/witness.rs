@@ -21,8 +21,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Pause between rounds of requests, so that this client adds little load of its own.
 const PAUSE: Duration = Duration::from_millis(2);
 
-/// Length of this client's node name, which appears in every watch event. With a short name, too many unread events
-/// would fit in the socket buffers.
+/// Length of the name of the node that this client writes to. Every watch event contains the name, so a long name makes
+/// unread events fill the socket buffers quickly.
 const HOT_BYTES: usize = 2000;
 /// Path of a node with the maximum amount of data.
 pub(crate) const LARGE: &str = "/large";
@@ -73,12 +73,12 @@ impl Witness {
         Self { thread, stop, rounds }
     }
 
-    /// Returns a channel that reports how many rounds this client has completed.
+    /// Returns a channel that reports how many rounds of requests this client has completed.
     pub(crate) fn rounds(&self) -> watch::Receiver<u64> {
         self.rounds.clone()
     }
 
-    /// Closes the client's session and returns its results. Panics if any request failed.
+    /// Closes the client's session and returns its measurements. Panics if any request failed.
     pub(crate) fn finish(self) -> Report {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().expect("a request of the witness failed")
@@ -152,7 +152,7 @@ impl Client {
         self.call(|out, xid| wire::create(out, xid, path, data));
     }
 
-    /// Writes a value and reads it back. Some rounds also read a large value.
+    /// Runs one round of requests: writes a value and reads it back. Some rounds also read a large value.
     fn round(&mut self, round: u64) {
         let text = round.to_string();
         let hot = self.hot.clone();

@@ -299,8 +299,8 @@ pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
     })
 }
 
-/// A local proxy may forward requests with whatever host name its clients used, so requests with a password must be
-/// accepted under any host name.
+/// Requests with a password must be accepted whatever their `Host` header says, because a local proxy may pass on any
+/// host name that its clients used.
 #[test]
 fn callers_with_a_password_may_use_any_name_of_the_server() {
     let (_running, address) = start_with_superuser();

@@ -128,7 +128,7 @@ fn a_large_request_above_the_bound_closes_its_connection() {
     other.create("/large", &[0; 300], 0);
     one.send(op::CREATE, &create("/too-large", &[0; 600], 0));
     assert_eq!(one.reply(), None);
-    // Large reads must be limited too, although the server answers them immediately.
+    // The size limit must also apply to large read requests, even though the server answers them immediately.
     let mut reader = client(&running).unwrap();
     let mut body = string(&format!("/{}", "x".repeat(600)));
     body.push(0);
@@ -211,8 +211,9 @@ fn pipelined_lists_after_a_write_are_answered() {
     }
 }
 
-/// A multiRead must not let a client multiply a reply's memory use. Node data is shared with the tree, so it does not
-/// count toward the limit. One long child list is allowed, as with getChildren, but two exceed the limit.
+/// A multiRead must not let a client make the server build an arbitrarily large reply. Node data does not count toward
+/// the reply size limit, because it is shared with the tree. One long child list is allowed, as with getChildren, but
+/// two exceed the limit.
 #[test]
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);

@@ -44,7 +44,7 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// For each permission, creates a node under `folder` whose ACL grants only that permission, and only to `id`. The
+/// Tests each permission in turn on a new node under `folder`, whose ACL grants just that permission to `id` alone. The
 /// `anybody` client creates the nodes. Returns which operations `client` can perform on each node.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
@@ -115,7 +115,8 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         ("sasl", "bob", by_sasl("bob", "secret"), GRANTED),
         ("sasl", "bob", by_sasl("eve", "other"), NOTHING),
         ("sasl", "bob", new(), NOTHING),
-        // Three kinds of superuser, followed by clients that only look like superusers.
+        // Three clients that authenticate as a superuser in different ways, then two that use the name `super` but must
+        // not get superuser rights.
         ("sasl", "bob", by_password("super:root"), EVERYTHING),
         ("digest", ALICE, root.client(), EVERYTHING),
         ("x509", "CN=alice", by_sasl("admin", "admin"), EVERYTHING),

@@ -27,7 +27,7 @@ fn restore(address: SocketAddr, snapshot: &[u8]) -> Answer {
     send(address, "POST /commands/restore", SUPER, snapshot)
 }
 
-/// Returns the counts of created, changed, deleted and ephemeral nodes.
+/// Returns the node counts from a restore reply: created, changed, deleted, and skipped because they are ephemeral.
 fn counts(answer: &Answer) -> [i64; 4] {
     assert_eq!(answer.status, 200, "{answer:?}");
     let json = answer.json();

@@ -100,7 +100,7 @@ pub(crate) fn settings(files: &Issued) -> TlsSettings {
 }
 
 impl Secured {
-    /// Opens a tunnel that uses a new certificate for `name`.
+    /// Starts a local proxy that connects to the server over TLS, using a new client certificate for `name`.
     pub(crate) fn tunnel(&self, name: &str) -> Tunnel {
         Tunnel::new(self.port, settings(&self.authority.issue(name)))
     }

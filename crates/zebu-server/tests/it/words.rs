@@ -150,12 +150,12 @@ fn mntr_has_the_keys_of_java() {
     for line in answer.lines() {
         let (key, value) = line.split_once('\t').unwrap();
         assert!(seen.insert(key), "{key} is repeated");
-        // The recorded reply has no statistics for individual top-level nodes.
+        // Skip per-namespace metrics, because the reply recorded from Java ZooKeeper has none.
         if key.ends_with("_per_namespace") {
             continue;
         }
-        // Keys missing from the recorded reply must still have numeric values. Such keys come from other releases or
-        // exist only in zebu.
+        // Keys that are not in the reply recorded from Java ZooKeeper must still have numeric values. Such keys come
+        // from other Java releases or exist only in zebu.
         let number = if key.starts_with("zk_avg_") { "<decimal>" } else { "<n>" };
         let kind = java.get(key).copied().unwrap_or(number);
         assert_eq!(template::check(kind, value, &scenario.names), Ok(()), "{key}");
@@ -168,7 +168,8 @@ fn mntr_has_the_keys_of_java() {
     assert_eq!(first.next(), Some("zk_server_state"));
 }
 
-/// Repeats the requests that were sent to the recorded Java server, then checks the values that monitoring tools read.
+/// Repeats the requests that were sent to the Java server when its replies were recorded. Then checks the values that
+/// monitoring tools read.
 #[test]
 fn mntr_reports_the_values_of_the_scenario() {
     let running = start_as_recorded();
@@ -212,7 +213,7 @@ fn mntr_reports_the_values_of_the_scenario() {
     ] {
         assert_eq!(values[&format!("zk_{key}")], value, "{key}");
     }
-    // For the same requests and the same four-letter word, a Java server counts exactly this number of bytes.
+    // Java ZooKeeper reports exactly this byte count after receiving the same requests and the same four-letter word.
     assert_eq!(values["zk_bytes_received_count"], "499");
     a.call(op::SET_DATA, &support::set_data("/p", b"x"));
     let session = (b.session, b.password.clone());

@@ -1,4 +1,5 @@
-//! Runs long campaigns of simulated ensembles: `cargo run --release -p zebu-sim --bin campaign -- --help`.
+//! Runs many randomized simulations of an ensemble, one per seed. For usage, run `cargo run --release -p zebu-sim --bin
+//! campaign -- --help`.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -111,7 +112,7 @@ fn main() -> ExitCode {
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Simulates every seed for one plan, using all cores. Returns whether they all passed.
+/// Runs one simulation per seed with the same parameters, using all cores. Returns whether all simulations passed.
 fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
     let (next, end) = (AtomicU64::new(options.from), options.from + options.seeds);
     let total = Mutex::new((Report::default(), Vec::<(u64, Violation)>::new()));

@@ -27,8 +27,8 @@ impl Durable {
         self.last = self.last.min(to);
     }
 
-    /// Checks that a server starting with history `own` still has everything it acknowledged (I5). Returns a
-    /// description of any loss.
+    /// Checks that a restarted server still has every epoch and transaction that it acknowledged (invariant I5). `own`
+    /// is what it loaded from disk. Returns a description of any loss.
     pub(crate) fn lost_by(&self, own: OwnHistory) -> Option<Lost> {
         let is_whole =
             own.accepted_epoch >= self.accepted && own.current_epoch >= self.current && own.last_zxid >= self.last;
@@ -36,7 +36,7 @@ impl Durable {
     }
 }
 
-/// Something that a server has acknowledged and then lost.
+/// Describes a server that has lost an epoch or a transaction after acknowledging it.
 #[derive(Debug)]
 pub(crate) struct Lost {
     promised: Durable,

@@ -27,13 +27,13 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes whose clients reconnected before getting a reply, keyed by the data written. Each value holds the zxid of
-    /// the first state that the client saw after reconnecting, and the epoch of the server that sent that state.
+    /// Writes whose clients reconnected before getting a reply, keyed by the data written. Each value is the first zxid
+    /// that the client saw after reconnecting, and the epoch of the server that sent it.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions for which a leader received a request after it had decided to close them, but before it proposed the
-    /// close. Each is paired with that leader's epoch.
+    /// Sessions that a leader had decided to close, and for which it received a request before proposing the close.
+    /// Each entry also holds that leader's epoch.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -66,12 +66,12 @@ impl Checker {
         self.acknowledged.last().copied().unwrap_or(Zxid::ZERO)
     }
 
-    /// Returns the epoch of the most recently established leader.
+    /// Returns the epoch of the latest leader to have synchronized with a quorum.
     pub(crate) fn newest_epoch(&self) -> Option<Epoch> {
         self.leaders.last_key_value().map(|(epoch, _)| *epoch)
     }
 
-    /// Returns whether an epoch's leader has been established.
+    /// Returns whether the leader of `epoch` has synchronized with a quorum.
     pub(crate) fn knows_leader_of(&self, epoch: Epoch) -> bool {
         self.leaders.contains_key(&epoch)
     }
@@ -117,9 +117,9 @@ impl Checker {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // A paused leader may not learn that a quorum accepted its history until that quorum has moved on to a newer
-        // leader. No server will follow the paused leader, so its history may be missing transactions, but only ones
-        // from later epochs.
+        // A paused leader may learn that a quorum accepted its history only after that quorum has switched to a newer
+        // leader. No server will follow the old leader any more. Its history may therefore lack committed transactions,
+        // but only ones from later epochs.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -157,8 +157,8 @@ impl Checker {
     pub(crate) fn committed_by_leader(&mut self, zxid: Zxid) -> Verdict {
         let (last, _) = self.state();
         if zxid <= last {
-            // A replaced leader may learn late that a quorum has logged a transaction. This is allowed if the next
-            // leader has already committed the transaction.
+            // A leader may find out that a quorum has logged a transaction only after it has been replaced. It may
+            // still commit the transaction if the next leader has already done so.
             let is_known = self.committed.binary_search(&zxid).is_ok();
             return if is_known {
                 Ok(())
@@ -222,8 +222,8 @@ impl Checker {
         ))
     }
 
-    /// Records that the leader has applied a transaction. If an operator requested the transaction, there is no client
-    /// connection to reply on, so it counts as acknowledged at this point.
+    /// Records that the leader has applied a transaction. A transaction requested by a simulated operator counts as
+    /// acknowledged at this point, because there is no client to send a reply to.
     pub(crate) fn answered_by_leader(&mut self, zxid: Zxid) {
         if self.reference.is_operators(zxid) {
             self.acknowledged.insert(zxid);
@@ -276,8 +276,8 @@ impl Checker {
         }
     }
 
-    /// Records that a client reconnected and saw the state at `zxid` on a server in `epoch`. `data` identifies a write
-    /// that the client sent on an earlier connection.
+    /// Records that a client reconnected and saw the state at `zxid`, on a server whose epoch is `epoch`. `data`
+    /// identifies an unanswered write that the client sent before it reconnected.
     pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
         self.read_after.insert(data, (zxid, epoch));
     }
@@ -312,8 +312,8 @@ impl Checker {
         ))
     }
 
-    /// Checks that a read returns the node as of the zxid in the reply header. Compares the transaction that set the
-    /// data, and also the data itself if the read requested it.
+    /// Checks that a read returns the node as it was at the zxid in the reply header. Compares the zxid of the node's
+    /// last data change, and also the data if the read requested it.
     pub(crate) fn read_answered(&self, path: &str, zxid: Zxid, found: Option<&(Option<Vec<u8>>, Zxid)>) -> Verdict {
         if zxid > self.state().0 {
             return Err(format!("a read shows the state of {zxid}, which is not committed"));
@@ -343,8 +343,8 @@ impl Checker {
         }
     }
 
-    /// Checks that a client receives the events for all earlier changes to its watched nodes before it sees the state
-    /// at `zxid`.
+    /// Checks that watch events are not late. Before a client sees the state at `zxid`, it must have received the
+    /// events for all earlier changes to the nodes it watches.
     pub(crate) fn no_event_missed(&self, path: &str, since: Zxid, zxid: Zxid) -> Verdict {
         match self.reference.first_change(path, since) {
             Some(changed) if changed <= zxid => Err(format!(
@@ -355,7 +355,7 @@ impl Checker {
         }
     }
 
-    /// Checks that a client was allowed to create or resume a session.
+    /// Checks that a server was right to let a client create or resume a session.
     pub(crate) fn session_given(&mut self, given: &Given) -> Verdict {
         self.reference.sessions.given(given)
     }
@@ -413,8 +413,8 @@ mod tests {
         record.to_vec().into()
     }
 
-    /// Regression test: the checker wrongly reported a violation when a leader learned late that a quorum had stored
-    /// its history. Found by a campaign with plan `seven` and seed 84443.
+    /// Regression test. The checker wrongly reported a violation when a leader was slow to learn that a quorum had
+    /// stored its history. Found by a random simulation with the `seven` plan and seed 84443.
     #[test]
     fn a_leader_may_hear_late_that_a_quorum_has_its_history() {
         let (old, late, new) = (Sid(1), Sid(2), Sid(3));

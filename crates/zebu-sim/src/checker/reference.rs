@@ -31,7 +31,7 @@ pub(super) struct Record {
     pub(super) session: SessionId,
     pub(super) cxid: Xid,
     pub(super) op: OpCode,
-    /// The error code, if the transaction only records that a write was refused.
+    /// The error code if the write was refused. In that case, the transaction records only the error.
     pub(super) err: Option<i32>,
     /// The path of the created node.
     pub(super) created: Option<String>,

@@ -131,8 +131,8 @@ impl Sessions {
         }
     }
 
-    /// Checks that a client was allowed to create or resume a session: a new session must have an unused id, and a
-    /// resumed one must exist.
+    /// Checks that a server was right to let a client create or resume a session. A new session must have an unused id,
+    /// and a resumed session must exist.
     pub(super) fn given(&mut self, given: &Given) -> Verdict {
         let session = given.session;
         if given.is_new

@@ -16,8 +16,8 @@ use zebu_zab::RecentHistory;
 
 use crate::Random;
 
-/// Number of transactions that a server keeps in memory for learners. Kept small so that every kind of synchronization
-/// occurs.
+/// Number of recent transactions that a server caches in memory for learners that need to catch up. It is small so that
+/// simulations exercise every kind of synchronization.
 const RECENT_COUNT: usize = 8;
 
 /// A serialized tree.
@@ -104,8 +104,8 @@ pub(crate) fn write_snapshot_for(store: &Store, dump: &Dump) -> Stored<()> {
     writer.install(sections(dump)).map(|_| ())
 }
 
-/// Loads the tree and the end of its history from disk. Simulated servers write exact snapshots, so every digest must
-/// match.
+/// Loads the tree and the last zxid from disk. A simulated server's snapshot reflects a single point in time, so every
+/// stored digest must match the tree.
 pub(crate) fn load(store: &Store) -> Stored<(Tree, Recovered, RecentHistory)> {
     let (tree, recovered, recent) = restore(store, Settings::default(), RECENT_COUNT)?;
     check_replayed(&tree).map_err(|what| StoreError::Unfinished {
@@ -116,7 +116,7 @@ pub(crate) fn load(store: &Store) -> Stored<(Tree, Recovered, RecentHistory)> {
     Ok((tree, recovered, recent))
 }
 
-/// Checks that a tree matched every digest in the files it was loaded from.
+/// Checks that all digests in the snapshot and log files matched the tree while it was being loaded.
 pub(crate) fn check_replayed(tree: &Tree) -> Result<(), String> {
     match tree.replayed() {
         Replayed {

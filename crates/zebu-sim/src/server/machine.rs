@@ -27,7 +27,8 @@ use crate::faulty::Wrong;
 use crate::socket::{Outbox, Socket, Watches};
 use crate::{Bug, Random};
 
-/// Maximum notification length, in bytes. This is enough for a five-member ensemble configuration.
+/// Maximum length of an election notification, in bytes. This leaves room for the configuration of a five-member
+/// ensemble.
 const NOTIFICATION_BYTES: usize = 512;
 /// Chunk size for reading a tree, in bytes.
 const PIECE_BYTES: usize = 2000;
@@ -43,7 +44,7 @@ pub(crate) struct Kept {
 }
 
 impl Kept {
-    /// Returns the on-disk configurations for a server that starts with the committed configuration `committed`.
+    /// Returns the initial stored state: `committed` as the committed configuration, and no proposed configuration.
     pub(crate) const fn new(committed: Arc<QuorumConfig>) -> Self {
         Self { committed, next: None }
     }
@@ -59,8 +60,8 @@ pub(crate) struct Conditions {
     pub(crate) stalled_ms: u64,
     /// Whether the disk has room for more client writes. The log can grow in either case.
     pub(crate) has_room: bool,
-    /// How many steps of saving an ensemble configuration complete before the power fails. `None` if no power failure
-    /// is planned.
+    /// Schedules a power failure while the server saves an ensemble configuration: the number of save steps that
+    /// succeed first. `None` if no power failure is scheduled.
     pub(crate) crash_in: Option<u64>,
 }
 
@@ -91,13 +92,13 @@ pub(crate) struct Machine {
     pub(crate) conditions: Conditions,
     /// Time spent so far in the current call into the server's protocol code, in virtual milliseconds.
     pub(crate) busy_ms: u64,
-    /// Actions that affect other servers, clients or the checker, each with the value of `busy_ms` when the action was
-    /// queued.
+    /// Queued actions that affect other servers, clients or the invariant checker. Each is paired with the value that
+    /// `busy_ms` had when it was queued.
     pub(crate) steps: Vec<(u64, Step)>,
     /// Messages to other servers that have not been passed to the sockets yet.
     unsent: Vec<Step>,
     pub(crate) stop: Option<Stop>,
-    /// The batch that has been appended to the log but is not durable yet.
+    /// The batch of transactions that has been appended to the log but is not durable yet.
     pub(crate) flushing: Option<LogBatch>,
     /// The last durable transaction in the log.
     pub(crate) logged: Zxid,
@@ -110,7 +111,7 @@ pub(crate) struct Machine {
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) role: MemberRole,
-    /// The established leader's epoch. Set while this server is serving clients.
+    /// The current leader's epoch while this server is serving clients, otherwise `None`.
     pub(crate) serving: Option<Epoch>,
     /// The port that is open for learners, if any.
     pub(crate) port: Option<LearnerPort>,
@@ -119,19 +120,22 @@ pub(crate) struct Machine {
     transfers: BTreeMap<LearnerId, Transfer>,
     receiving: BTreeSet<LearnerId>,
     pub(crate) has_leader_progress: bool,
-    /// Whether this server's history allows it to vote. A server that may have lost data must not vote.
+    /// Whether this server's data is known to be complete, so that it may vote. A server that may have lost data must
+    /// not vote.
     pub(crate) is_trusted: bool,
-    /// Whether this server has acknowledged the leader's history in its current role.
+    /// Whether this server has acknowledged `NEWLEADER` since it last changed roles.
     pub(crate) has_acked_history: bool,
     /// Whether this server writes its files the way a Java server does.
     pub(crate) is_java: bool,
-    /// Whether to inject frequent power failures while this server installs or logs a leader's history.
+    /// Whether to inject frequent power failures while this server saves the tree or transactions that it receives
+    /// during synchronization.
     pub(crate) is_interrupted: bool,
     /// Whether some transactions may exist only in memory, because observers are configured not to write a log.
     pub(crate) may_skip_log: bool,
-    /// Whether this server acknowledges each transaction in a history before acknowledging the history as a whole.
+    /// Whether this server acknowledges each transaction individually during synchronization, before it acknowledges
+    /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// The injected fault, if any. Its state is in `wrong`.
+    /// The injected fault, if any. The `wrong` field holds the state needed to simulate it.
     pub(crate) bug: Option<Bug>,
     pub(crate) wrong: Wrong,
 }
@@ -201,8 +205,7 @@ impl Machine {
         self.steps.push((self.busy_ms, step));
     }
 
-    /// Simulates work that takes a random time of up to `ms_max`, and adds that time to the duration of the current
-    /// call.
+    /// Simulates work that takes a random time of up to `ms_max` milliseconds, by adding that time to `busy_ms`.
     fn take_time(&mut self, ms_max: u64) {
         self.busy_ms += self.random.between(1, ms_max);
         self.outbox.now = Host::now(self).mono;
@@ -228,7 +231,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Sometimes schedules a power failure while this server installs or logs a leader's history.
+    /// Randomly decides whether to schedule a power failure while this server saves the tree or transactions that it
+    /// receives during synchronization.
     fn interrupt(&mut self) {
         if self.is_interrupted && !self.conditions.is_healed && self.random.once_in(2) {
             let operation = self.disk.operations() + self.random.below(12);
@@ -249,7 +253,7 @@ impl Machine {
 
     // The log.
 
-    /// Makes the most recently appended batch durable, and returns it.
+    /// Makes the most recently appended batch of transactions durable, and returns it.
     pub(crate) fn flush(&mut self) -> Result<LogBatch, Stopped> {
         let batch = self.flushing.take().unwrap_or_default();
         if self.bug == Some(Bug::FirstAckIsTheHistorys) || self.acknowledges_early {
@@ -265,8 +269,8 @@ impl Machine {
         Ok(batch)
     }
 
-    /// Acknowledges each transaction in the history before the history as a whole, as followers do in some Java
-    /// releases.
+    /// Acknowledges each transaction received during synchronization individually, before `NEWLEADER` is acknowledged.
+    /// Followers in some Java releases do this.
     fn acknowledge_one_by_one(&mut self, batch: &LogBatch) {
         if self.role != MemberRole::Looking || self.has_acked_history {
             return;
@@ -362,7 +366,7 @@ impl Machine {
         })
     }
 
-    /// Ends a tree transfer and releases the captured state.
+    /// Ends the transfer of the tree to a learner, and releases the point-in-time view of the tree that was being sent.
     pub(crate) fn end_transfer(&mut self, id: LearnerId) {
         if let Some(transfer) = self.transfers.remove(&id) {
             drop(self.replica.tree_mut().end_capture(&transfer.capture));
@@ -477,8 +481,8 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // Sometimes schedule a power failure here, because the disk is in an unusual state: this epoch starts partway
-        // through the leader's history, and the rest has not been logged yet.
+        // Sometimes schedule a power failure here, to test an unusual on-disk state. The server has logged the leader's
+        // transactions only up to the start of this older epoch, and the rest are still missing.
         if epoch < self.accepted {
             self.interrupt();
         }

@@ -47,7 +47,8 @@ pub(crate) enum Step {
     ToLearner(LearnerId, Packet),
     /// Starts sending a tree.
     Tree(LearnerId),
-    /// Starts sending a tree too late ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)).
+    /// Sends the leader's tree to a learner late, after `NEWLEADER`
+    /// ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)).
     TreeLater(LearnerId),
     CloseLearner(LearnerId, &'static str),
     ToLeader(Packet),
@@ -89,7 +90,7 @@ pub(crate) enum Step {
         last: Zxid,
         state: u64,
     },
-    /// The server has acknowledged its history up to `last`, so this history must be durable.
+    /// The server has acknowledged all transactions up to `last`, so they must be durable.
     Acknowledged {
         accepted: Epoch,
         current: Epoch,

@@ -25,7 +25,7 @@ const SHARED: [&str; 4] = ["/k0", "/k1", "/k2", "/k3"];
 pub(super) const QUEUE: &str = "/q";
 /// Time limit for a reply on a live connection when all servers are serving and there are no faults.
 const ANSWER_MS_MAX: u64 = 1500;
-/// Without faults, the leader must learn of a client's activity on another server within this time.
+/// Time limit, in the absence of faults, for the leader to learn that a client was active on another server.
 const HEARSAY_MS: u64 = 1000;
 
 /// A client.
@@ -58,7 +58,7 @@ pub(super) struct Client {
     pub(super) silent_until: u64,
     /// Nodes that the client has created, or tried to create.
     own: Vec<String>,
-    /// Send timestamps of recently answered requests.
+    /// The times at which recently answered requests were sent.
     answered: VecDeque<u64>,
     /// Xids and error codes of the answered requests, for scripted scenarios to check.
     pub(super) results: Vec<(Xid, i32)>,
@@ -295,7 +295,7 @@ impl World {
 
     // Client actions.
 
-    /// Makes a random client send requests, or a random server write a snapshot.
+    /// Picks a random client and makes it send requests, or picks a random server and makes it write a snapshot.
     pub(super) fn request(&mut self) -> Outcome<()> {
         if !self.has_clients {
             return Ok(());
@@ -705,8 +705,9 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
-                // If a client restarts its xid numbering on each connection, the refusal may be for a request with the
-                // same xid on an earlier connection. See `Learning::requester_of` in `zebu-node`.
+                // Some clients restart their xid numbering on each connection. For these, the error reply may belong to
+                // a request with the same xid from an earlier connection, so it does not prove that this write was
+                // refused. See `Learning::requester_of` in `zebu-node`.
                 self.write_refused(asked.at, data.filter(|_| !counts_anew(number)))?;
             }
             What::Write { data, names_path } => {

@@ -123,8 +123,8 @@ impl World {
         }
     }
 
-    /// Returns whether a server may lose its data. Only one voter may do so at a time, and only if every quorum of the
-    /// other voters still has all acknowledged writes.
+    /// Returns whether the simulator may wipe a server's disk. A voter may be wiped only if all voters currently have
+    /// their data, and the other voters can form a quorum without it.
     pub(super) fn may_be_wiped(&self, index: usize) -> bool {
         let wiped = &self.servers[index];
         let config = self.newest_config();

@@ -29,13 +29,14 @@ pub(super) struct Private {
     is_left_by_java: bool,
     /// Files that only zebu reads, with their contents. They are hidden while a Java server runs.
     aside: BTreeMap<PathBuf, Vec<u8>>,
-    /// Log files whose last write was left incomplete by a power failure before a Java server started. Java ZooKeeper
-    /// leaves such files unchanged. Each entry holds the original contents and the contents seen by the simulated Java
-    /// server.
+    /// Log files that a power failure left partly written before a Java server started. Real Java ZooKeeper does not
+    /// modify such files. Each entry holds the path, the original contents, and the contents shown to the simulated
+    /// Java server.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
-    /// The leader's tree that the server was installing when it was interrupted ([`Bug::InstallCompletedLate`]).
+    /// The tree from the leader that the server was saving when it was interrupted. Used for
+    /// [`Bug::InstallCompletedLate`].
     pub(super) interrupted: Option<Dump>,
     /// The snapshot that is hidden from Java servers ([`Bug::SnapshotOfOneProgram`]).
     pub(super) snapshot: Option<PathBuf>,
@@ -44,7 +45,8 @@ pub(super) struct Private {
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // If zebu was interrupted while installing a leader's tree, a Java server does not finish the installation.
+        // When zebu saves a new tree, forget any tree that it was interrupted while saving earlier. A Java server knows
+        // nothing about that unfinished tree, so it leaves it in place.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
@@ -73,8 +75,8 @@ impl World {
                 private.is_left_by_java = true;
                 let logs = java::files(disk, "log").into_iter();
                 private.torn.extend(logs.filter_map(|(_, path)| cut_log(disk, path)));
-                // From now on, a power failure may cut off the end of the log but leaves no gaps. A Java log does not
-                // record how much of it reached the disk, so a gap near the end would be indistinguishable from
+                // From now on, a power failure may cut off the end of the log, but must not leave gaps in it. Java
+                // ZooKeeper does not record how much of its log was synced, so a gap near the end would look like
                 // corruption.
                 disk.set_tear(Tear::Prefix);
                 let epoch = standing.current.to_string().into_bytes();
@@ -105,8 +107,9 @@ impl World {
         found
     }
 
-    /// Checks that zebu has loaded the same state that a Java server would (I12). The Java server may refuse to start
-    /// only if a power failure tore the end of the log, or if a Java server left contradictory files.
+    /// Checks that zebu has loaded the same state that a Java server would (invariant I12). A Java server is allowed to
+    /// refuse to start in only two cases: a power failure left the end of the log partly written, or an earlier Java
+    /// server left inconsistent files.
     pub(super) fn check_meaning(&mut self, index: usize, found: &Result<Standing, Refusal>) -> Outcome<()> {
         let server = &mut self.servers[index];
         let is_left_by_java = std::mem::replace(&mut server.private.is_left_by_java, server.private.is_java);
@@ -163,8 +166,9 @@ impl World {
         let noted = String::from_utf8(server.disk.contents(&note).unwrap_or_default()).unwrap_or_default();
         // A server can start without its newest log file if there is a later snapshot.
         let is_needed = java::files(&server.disk, "snapshot").pop() < Some((first, PathBuf::new()));
-        // Do nothing if the server would be unable to detect the loss. That happens if another implementation wrote the
-        // log file, or if the marker naming the newest log file is stale because zebu crashed before updating it.
+        // Do nothing if the server could not detect the deletion. Detection relies on a marker file that names the
+        // newest log file. The marker is out of date if Java wrote the log file, or if zebu crashed before updating the
+        // marker.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_noted = is_current(&server.disk, &noted, &name);
         if !is_noted || !is_needed || server.private.is_java || !self.may_be_wiped(index) {
@@ -214,9 +218,9 @@ fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)>
     Some((path, torn, cut))
 }
 
-/// Removes the marker naming the newest log file if that log file no longer exists. The simulated Java server uses
-/// zebu's store, which deletes a log file that has no complete record. A real Java server would keep the file or write
-/// another with the same name, so the marker would stay valid.
+/// Removes zebu's marker file for the newest log file if that log file no longer exists. This corrects an inaccuracy of
+/// the simulated Java server, which runs zebu's storage code and so deletes a log file that has no complete record. A
+/// real Java server would keep the file or write another with the same name, so the marker would stay valid.
 fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     let dir = Path::new(java::DIR);
     let note = dir.join(EXPECTED_LOG);
@@ -228,7 +232,7 @@ fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     }
 }
 
-/// Returns whether the marker naming zebu's newest log file is up to date and names this file. If so, the log file must
+/// Returns whether zebu's marker file is up to date and names `name` as the newest log file. If so, that log file must
 /// exist.
 fn is_current(disk: &SimDisk, note: &str, name: &str) -> bool {
     let accepted = disk.contents(&Path::new(java::DIR).join("acceptedEpoch"));
@@ -255,8 +259,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // The simulated Java server uses zebu's code to get lost data back from the leader, so it needs the
-    // `zebu.refilling` marker.
+    // Do not hide the `zebu.refilling` marker file. The simulated Java server runs zebu's code to recover lost data
+    // from the leader, and that code needs the marker.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

@@ -17,8 +17,8 @@ impl World {
         if self.servers[index].process.is_some() {
             return Ok(());
         }
-        // If a server's wall clock is set back, two of its processes can get the same start timestamp. They would then
-        // generate the same session ids, as in Java ZooKeeper, so advance the clock until the timestamp is unique.
+        // If a server's wall clock is set back, the server can restart with the same start timestamp as before. As in
+        // Java ZooKeeper, it would then reuse session ids, so advance the clock until the timestamp is unique.
         while !self.started_at.insert((index, self.now_at(index).wall.0)) {
             self.servers[index].wall_ahead += 1;
         }

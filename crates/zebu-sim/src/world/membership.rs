@@ -10,7 +10,8 @@ use zebu_zab::Members;
 
 use super::*;
 
-/// Returns the value of a server's line in the ensemble configuration, without the key. `place` determines the ports.
+/// Returns the text after `server.N=` in a server's line of the ensemble configuration. Different values of `place`
+/// give different ports.
 pub(super) fn line(sid: Sid, place: u64, role: Role) -> String {
     let role = match role {
         Role::Participant => "participant",
@@ -99,8 +100,8 @@ impl World {
 
     // Invariants.
 
-    /// Checks that a newly started member knows the newest configuration in its history (I10). Otherwise, it could
-    /// become leader and commit that configuration without a quorum of the configuration's members.
+    /// Checks that a newly started server knows the newest configuration in its log (invariant I10). Otherwise, it
+    /// could become leader and commit that configuration without a quorum of the configuration's members.
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
@@ -132,8 +133,8 @@ impl World {
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // A replaced leader may learn late that a quorum has saved a configuration. This is allowed if the next
-            // leader has already committed the configuration.
+            // A leader may find out that a quorum has saved a configuration only after it has been replaced. It may
+            // still activate the configuration if the next leader has already committed it.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {
@@ -167,9 +168,9 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a new leader uses the newest configuration (I10). One exception: by the time a paused leader learns
-    /// that a quorum accepted its history, a configuration from a later epoch may have taken effect. Such a leader
-    /// cannot commit anything.
+    /// Checks that a new leader uses the newest configuration (invariant I10). The exception is a leader that was
+    /// paused before it learned that a quorum had synchronized with it. A configuration from a later epoch may have
+    /// taken effect in the meantime, but such a leader cannot commit anything.
     pub(super) fn check_members(&self, sid: Sid, epoch: Epoch, own: ConfigVersion) -> Outcome<()> {
         let is_later = Zxid(self.config.version.0).epoch() > epoch;
         if self.is_dynamic() && own < self.config.version && !is_later {

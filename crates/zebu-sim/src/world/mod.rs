@@ -48,8 +48,8 @@ const INIT_TICKS: u64 = 20;
 const SYNC_TICKS: u64 = 10;
 /// Maximum interval between notifications from a server that is looking for a leader.
 const REPEAT_MS_MAX: u64 = 2000;
-/// Virtual time within which a fault-free ensemble must start serving clients (invariant I9). Long enough to detect
-/// dead connections and hold an election with a few resent notifications.
+/// Time limit for a fault-free ensemble to start serving clients, in virtual milliseconds (invariant I9). It is long
+/// enough to detect dead connections and then hold an election, even if a few votes have to be resent.
 const RECOVERY_MS_MAX: u64 = (INIT_TICKS + SYNC_TICKS) * TICK_MS + 3 * REPEAT_MS_MAX;
 /// `observerMasterPort` on servers that accept observers.
 const OBSERVER_MASTER_PORT: u16 = 2191;
@@ -64,8 +64,8 @@ struct Server {
     process: Option<Process>,
     /// The server process's connection to the leader.
     leader_link: Option<LearnerId>,
-    /// Generation of the current process. Events from a lower generation were meant for an earlier process and are
-    /// ignored.
+    /// A counter that distinguishes the server's current process from those before a restart. Events with a lower value
+    /// were meant for an earlier process and are ignored.
     generation: u64,
     /// When the process's next wake-up is due.
     wake_at: Option<u64>,
@@ -80,7 +80,7 @@ struct Server {
     clock_ahead: u64,
     /// Additional wall clock offset. Negative if the wall clock was set back.
     wall_ahead: i64,
-    /// Whether the server's history has ever been complete enough for the server to vote.
+    /// Whether the server has ever had complete data, and so been allowed to vote.
     was_trusted: bool,
     /// Whether the server was removed permanently.
     is_gone: bool,
@@ -120,7 +120,7 @@ impl Server {
 /// The last election notification from one server to another, and whether the two servers are connected.
 type ElectionLink = (Option<Rc<[u8]>>, bool);
 
-/// Identifies one process of a server, as distinct from its processes before or after a restart.
+/// Identifies one run of a server's process. The same server gets a different value after a restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Side {
     server: usize,
@@ -146,13 +146,14 @@ enum Event {
         routes: Vec<Route>,
         tries_left: u32,
     },
-    /// A message arrives at the leader (`true`) or at the learner (`false`).
+    /// A message arrives on a connection between a leader and a learner. The flag is `true` if the leader is the
+    /// receiver.
     Deliver(LearnerId, bool, Parcel),
     /// A process notices that the peer on a connection has closed its end or no longer exists.
     Lost(LearnerId, Side),
     /// Part of the log has been read.
     ReadLog(Side, LogRead),
-    /// A delayed tree is sent ([`Bug::NewLeaderBeforeTree`]).
+    /// A leader sends its tree to a learner late, after `NEWLEADER` ([`Bug::NewLeaderBeforeTree`]).
     SendTree(Side, LearnerId),
     /// A piece of a tree has been read.
     Piece(LearnerId),
@@ -187,8 +188,8 @@ pub(crate) struct World {
     config: Arc<QuorumConfig>,
     /// The versions of all configurations that have taken effect.
     configs: BTreeSet<ConfigVersion>,
-    /// How many steps of saving an ensemble configuration complete before the power fails. `None` if no power failure
-    /// is planned.
+    /// Schedules a power failure while a server saves an ensemble configuration: the number of save steps that succeed
+    /// first. `None` if no power failure is scheduled.
     crash_in: Option<u64>,
     /// The connections between learners and the servers they follow.
     conns: BTreeMap<LearnerId, Link>,
@@ -202,7 +203,7 @@ pub(crate) struct World {
     lines: BTreeMap<ConnId, Line>,
     /// Start time of every process, by its server's wall clock.
     started_at: BTreeSet<(usize, i64)>,
-    /// The last xid used for a request without a client connection.
+    /// The last xid used for a simulated operator's request. Such requests have no client connection.
     operator_xid: i32,
     /// When all servers were serving clients again after the faults ended. `None` until then.
     steady_since: Option<u64>,
@@ -214,16 +215,18 @@ pub(crate) struct World {
     is_healed: bool,
     /// Whether clients are still sending requests.
     has_clients: bool,
-    /// Whether leaders order learners to truncate their logs to the first zxid of an epoch, as Java leaders may.
+    /// Whether leaders tell learners to truncate their logs back to the first zxid of an epoch. Java leaders sometimes
+    /// do this.
     cuts_at_epoch_starts: bool,
-    /// Whether followers acknowledge each transaction in the history before acknowledging the history as a whole, as
-    /// some Java releases do.
+    /// Whether followers acknowledge each transaction individually during synchronization, before they acknowledge
+    /// `NEWLEADER`. Some Java releases do this.
     acknowledges_early: bool,
     /// Whether leaders send commits to followers that are not serving clients yet, as Java leaders do.
     commits_early: bool,
     /// Whether notifications may be lost, duplicated and delayed.
     loses_notifications: bool,
-    /// A learner whose connection is set to break, and how many more packets it receives from the leader first.
+    /// A scheduled connection failure: the learner's index, and how many more packets it receives from the leader
+    /// before the connection breaks.
     cut_after: Option<(usize, u64)>,
 }
 
@@ -341,8 +344,8 @@ impl World {
 
     /// Runs until a condition holds. Returns a violation if this takes longer than `ms_max`.
     fn run_until(&mut self, ms_max: u64, is_so: impl Fn(&Self) -> bool) -> Outcome<()> {
-        // Allow extra time for a tree transfer. A tree has up to 50 chunks, and each takes half of `piece_ms_max` on
-        // average.
+        // Allow extra time for a leader to send its tree to a learner. That takes up to 50 chunks, and each chunk takes
+        // half of `piece_ms_max` on average.
         let deadline = self.now + ms_max + 50 / 2 * self.plan.piece_ms_max;
         while !is_so(self) {
             if self.now > deadline {
@@ -426,7 +429,8 @@ impl World {
     }
 
     /// Returns whether all servers are serving clients in the same epoch and all dead connections have been detected. A
-    /// server that is shutting down does not count as serving, because its restart is a fault that has yet to happen.
+    /// server that is shutting down does not count as serving, because it is about to disrupt the ensemble by
+    /// restarting.
     fn all_serve(&self) -> bool {
         let mut epochs = self
             .servers

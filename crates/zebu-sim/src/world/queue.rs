@@ -3,11 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// Number of lanes (FIFO queues that each hold one millisecond's events): one for each bit of [`Queue::occupied`].
+/// Number of per-millisecond FIFO queues, called lanes. There is one for each bit of [`Queue::occupied`].
 const LANES: u64 = u64::BITS as u64;
 
-/// An event's time, serial number and storage index (slot), packed into one integer from the most to the least
-/// significant bits. Comparing integers needs no branches, so it is faster than comparing tuples.
+/// An event's sort key, packed into one integer. From the most significant bits down, it holds the time, the serial
+/// number, and the index at which the event is stored. Comparing integers needs no branches, so it is faster than
+/// comparing tuples.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128);
 
@@ -22,7 +23,7 @@ impl Key {
         Self(u128::from(time) << u64::BITS | u128::from(serial) << Self::SLOT_BITS | slot as u128)
     }
 
-    /// Returns the time, the serial number and the slot.
+    /// Returns the event's time, its serial number, and the index at which it is stored.
     #[expect(clippy::cast_possible_truncation, reason = "takes the key apart")]
     const fn parts(self) -> (u64, u64, usize) {
         let (time, rest) = ((self.0 >> u64::BITS) as u64, self.0 as u64);
@@ -36,7 +37,8 @@ impl Key {
 /// sorting: each of the next [`LANES`] milliseconds has a first-in, first-out lane. All other events go into a heap.
 /// Lanes and heap hold only keys, because events are large.
 pub(super) struct Queue<E> {
-    /// Lane `time % LANES` holds the keys for `time`, which is in `earliest..earliest + LANES`.
+    /// One FIFO queue of event keys for each millisecond in `earliest..earliest + LANES`. The queue for `time` is at
+    /// index `time % LANES`.
     lanes: [VecDeque<Key>; u64::BITS as usize],
     /// Bit `n` is set if lane `n` is not empty.
     occupied: u64,

@@ -15,7 +15,7 @@ const JOINED_MAX: usize = 16;
 
 /// A connection between a learner and the server it follows.
 pub(super) struct Link {
-    /// The leader, or the follower that feeds an observer.
+    /// The server being followed: the leader, or a follower that forwards transactions to an observer.
     pub(super) leader: Side,
     pub(super) learner: Side,
     /// The number that the learner uses to identify this connection.
@@ -27,7 +27,8 @@ pub(super) struct Link {
     /// Arrival time of the last message to the learner (index 0) and to the leader (index 1). Later messages must not
     /// arrive earlier.
     last: [u64; 2],
-    /// Packets held back until the tree has been sent. `None` if no tree is being sent.
+    /// Packets that are held back while the leader's tree is being sent to the learner. `None` if no tree is being
+    /// sent.
     after_tree: Option<Vec<Packet>>,
     /// Sessions with an unanswered REVALIDATE request from the learner, oldest first.
     revalidating: VecDeque<SessionId>,
@@ -118,7 +119,7 @@ impl World {
         })
     }
 
-    /// Returns the server that a route leads to, or `None` if it cannot be reached.
+    /// Returns the server at the addresses in `route`, or `None` if it cannot be reached.
     fn reach(&mut self, from: Side, route: &Route) -> Option<(Side, Sid)> {
         let is_for_observers = route
             .addresses
@@ -300,7 +301,7 @@ impl World {
         first: Packet,
     ) -> impl Iterator<Item = Packet> + use<> {
         let mut later = Vec::new();
-        // Injected faults need packets to be handled one at a time.
+        // Do not batch packets when a fault is injected, because the fault injection code handles one packet at a time.
         let may_join = self.plan.bug.is_none() && self.cut_after.is_none();
         while may_join && 1 + later.len() < JOINED_MAX {
             let is_next = self.queue.first().is_some_and(|(time, next)| {
@@ -380,7 +381,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection. The `by` end is not notified, but the other end is.
+    /// Breaks a connection without notifying the process given in `by`. The process at the other end is notified.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

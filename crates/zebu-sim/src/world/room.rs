@@ -1,5 +1,5 @@
-//! Nearly full disks. A leader whose disk is nearly full hands over leadership once. If it is re-elected, it refuses
-//! writes.
+//! Simulates nearly full disks. A leader whose disk is nearly full hands over leadership once. If it is re-elected, it
+//! stays leader and refuses writes.
 
 use zebu_member::{Member, MemberRole};
 use zebu_node::Stopped;
@@ -7,10 +7,11 @@ use zebu_node::Stopped;
 use super::*;
 use crate::server::Machine;
 
-/// Virtual time within which a server with free disk space must become leader. This can exceed ten minutes, because a
-/// server re-elected shortly after a handover may stay leader for up to ten minutes.
+/// Time limit for a server with free disk space to become leader, in virtual milliseconds. It allows for more than ten
+/// minutes, because a leader that is re-elected shortly after handing over leadership may keep it for that long.
 const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
-/// Virtual time after which a leader is considered stable. Longer than a handover plus the election that follows.
+/// How long a server must stay leader to count as stable, in virtual milliseconds. This is longer than a leadership
+/// handover and the election that follows.
 const REST_MS: u64 = 5000;
 
 /// When the latest write and the latest leader change happened.
@@ -23,7 +24,7 @@ pub(super) struct Room {
 }
 
 impl World {
-    /// Makes the disks nearly full for a while on one server, a quorum or all servers.
+    /// Makes the disks of one server, a quorum of servers, or all servers nearly full for a while.
     pub(super) fn fill_some(&mut self) {
         let Some(pause_max) = self.plan.low_disk_ms_max.filter(|_| !self.is_healed) else {
             return;

@@ -243,8 +243,8 @@ impl Ensemble {
         self.world.blocked.clear();
     }
 
-    /// Lets leaders order learners to truncate their logs to the first zxid of an epoch, as Java leaders may, even if
-    /// the logs do not contain that zxid.
+    /// Lets leaders tell learners to truncate their logs back to the first zxid of an epoch, even if the logs do not
+    /// contain that zxid. Java leaders sometimes do this.
     pub fn cut_at_epoch_starts(&mut self) {
         self.world.cuts_at_epoch_starts = true;
         let faults = self.world.faults();
@@ -256,8 +256,8 @@ impl Ensemble {
         processes.for_each(|process| process.member.peer_mut().put_in(faults));
     }
 
-    /// Makes followers acknowledge each transaction in a history before acknowledging the history as a whole, as some
-    /// Java releases do.
+    /// Makes followers acknowledge each transaction individually during synchronization, before they acknowledge
+    /// `NEWLEADER`. Some Java releases do this.
     pub fn acknowledge_early(&mut self) {
         self.world.acknowledges_early = true;
         let processes = self
@@ -331,8 +331,8 @@ impl Ensemble {
         self.world.ask_for_change(leader, &change)
     }
 
-    /// Schedules a power failure for when a server is saving an ensemble configuration. The server loses power after
-    /// `steps` more steps.
+    /// Schedules a power failure in the middle of saving an ensemble configuration. Saving takes several steps, and
+    /// `steps` of them succeed before the server loses power.
     pub const fn crash_in(&mut self, steps: u64) {
         self.world.crash_in = Some(steps);
     }
@@ -403,7 +403,8 @@ impl Ensemble {
         self.world.write_at(side, request.op(), request.body())
     }
 
-    /// Makes a server's client, if connected, send a `sync` and a read. A stale result is a violation.
+    /// Makes the client assigned to server `index` send a `sync` and then a read, if the client is connected. A stale
+    /// result is a violation.
     ///
     /// # Errors
     /// Returns the first invariant violation.

@@ -1,5 +1,5 @@
-//! Connections between clients and servers. This module answers reads, as a real server's connection threads do. All
-//! other requests go to the member.
+//! Connections between clients and servers. This module answers reads, as a real server's connection threads do. It
+//! passes all other requests to the server's protocol code.
 
 use zebu_member::Member;
 use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
@@ -49,8 +49,8 @@ impl World {
         Some(conn)
     }
 
-    /// Returns the delay from now until a message arrives, if it is sent in `ms` milliseconds. `end` is the receiver: 0
-    /// for the server, 1 for the client.
+    /// Returns how long from now a message will arrive if it is sent `ms` milliseconds from now. `end` is the receiver:
+    /// 0 for the server, 1 for the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
         let at = self.now + ms + self.random.between(1, 6);
         let line = self.lines.get_mut(&conn)?;
@@ -137,8 +137,8 @@ impl World {
     }
 }
 
-/// Handles requests. A read is answered immediately if no earlier request is in progress. All other requests go to the
-/// node.
+/// Handles a client's requests. A read is answered immediately if no earlier request is in progress. All other requests
+/// are passed to the server's protocol code.
 fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) {
     let Some(session) = socket.handle() else { return };
     if !session.touch(now.mono) {

@@ -12,8 +12,8 @@ use crate::server::{Conditions, Machine, Step, Stop};
 
 /// `maxSessionTimeout` in the simulated servers.
 pub(super) const SESSION_MS_MAX: i32 = 600_000;
-/// Number of transactions by which a leader may overshoot the zxid counter limit during a handover, when its own
-/// clients can still submit writes.
+/// Number of transactions by which a leader may exceed the zxid counter limit. This can happen because its own clients
+/// can still submit writes while it hands over leadership.
 const COUNTER_SLACK: u32 = 40;
 /// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
 /// exceeds this limit is in a busy loop.
@@ -32,7 +32,7 @@ const COMPLAINTS: [&str; 8] = [
     "a ping that it did not get",
 ];
 
-/// Maximum number of transactions per read when the log is read in several steps.
+/// Maximum number of transactions per chunk when a leader reads its log in chunks for a learner.
 const PORTION: usize = 3;
 
 impl World {
@@ -110,8 +110,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // An operator may trigger this call while the server is still busy. Do not shorten the busy period in that
-        // case, or later messages would overtake those already waiting.
+        // A simulated operator's action may run the protocol code while the server is still busy. Never move
+        // `busy_until` back, or later messages would overtake those already waiting.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps.drain(..) {
@@ -178,7 +178,8 @@ impl World {
         }
     }
 
-    /// Carries out an action that a server took `ms` milliseconds into the current call to its protocol code.
+    /// Carries out an action that a server's protocol code requested. `ms` is how long that code had been running at
+    /// the time, in virtual milliseconds.
     fn carry_out(&mut self, side: Side, ms: u64, step: Step) -> Outcome<()> {
         let index = side.server;
         self.trace(index, || format!("{:.200}", format!("{step:?}")));
@@ -292,9 +293,9 @@ impl World {
                     self.checker.serves(sid, last, state)
                 }
             }
-            // A leader that has finished removing itself from the ensemble no longer serves clients, but its history is
-            // committed. The checker must still know about this leader, because the followers may serve clients until
-            // the leader stops.
+            // A leader that has just removed itself from the ensemble does not serve clients, but its history is
+            // committed. Report this leader to the checker anyway, because its followers may serve clients until it
+            // stops.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
                 self.checker.established(epoch, sid, last, state)
             }

@@ -15,9 +15,9 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// Set when the leader starts sending the learner its missing transactions. Holds the sequence number of the
-    /// current call into the protocol code, and a deadline. Until the deadline, later calls send no transactions to
-    /// this learner.
+    /// Simulates a leader that starts sending new proposals to a learner too late. Set when the leader begins to
+    /// synchronize the learner. Holds the sequence number of that call into the protocol code, and a deadline. Later
+    /// calls send no transactions to this learner until the deadline.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -47,7 +47,8 @@ impl World {
         };
         let epoch = link.wrong.peer_last.epoch();
         match kind {
-            // A Java leader may order a learner to truncate its log to the first zxid of an epoch.
+            // Imitate a Java leader, which sometimes tells a learner to truncate its log back to the first zxid of an
+            // epoch.
             Some(PacketType::Trunc) if cuts_at_epoch_starts && zxid.epoch() < epoch => {
                 let zxid = Zxid::epoch_start(epoch);
                 *packet = Packet(LeaderMessage::<Bytes>::Trunc { zxid }.to_vec());
@@ -69,8 +70,8 @@ impl World {
         }
     }
 
-    /// Returns whether the learner sends this packet to its leader. If a fault is injected, the learner may receive a
-    /// forged answer instead.
+    /// Returns whether the learner sends this packet to its leader. With an injected fault, a session revalidation
+    /// request is dropped instead, and the learner gets a forged reply saying that the session is valid.
     pub(super) fn filter_to_leader(&mut self, side: Side, id: LearnerId, packet: &Packet) -> bool {
         if self.plan.bug != Some(Bug::SessionsUnasked) || packet.kind() != Some(PacketType::Revalidate) {
             return true;
@@ -96,8 +97,8 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The leader takes this message as acknowledging the whole history. If the message was really for a
-                    // single transaction, the leader later ignores the real acknowledgement of the history.
+                    // The leader treats this message as the acknowledgement of `NEWLEADER`. If it really acknowledged a
+                    // single transaction, the leader will ignore the real `NEWLEADER` acknowledgement when it arrives.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
                 return zxid.counter() != 0 || !link.wrong.is_history_over;

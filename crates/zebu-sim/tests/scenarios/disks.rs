@@ -50,8 +50,8 @@ fn disks_fail_at_each_operation() {
     }
 }
 
-/// A new leader and its followers save the new epoch. In each run, a crash interrupts them at a different moment, so
-/// that only some of the epochs are saved.
+/// The servers elect a new leader and save its epoch in their epoch files. In each run, a crash interrupts them at a
+/// different disk operation, so that only some of the files are updated.
 #[test]
 fn crashes_between_the_files_of_the_epochs() {
     for operation in 0..30 {

@@ -58,9 +58,9 @@ fn a_leader_ends_after_the_acknowledgements_and_before_any_commit() {
 
 /// Parameters for a scenario in which a leader logs transactions that no other server has.
 struct Alone {
-    /// Number of writes in the leader's epoch that have also reached the other servers.
+    /// Number of writes under the old leader that also reach the other servers.
     common: usize,
-    /// Number of writes in the next epoch before the old leader returns.
+    /// Number of writes under the new leader before the old leader rejoins.
     next: usize,
     takes_snapshot: bool,
 }
@@ -144,9 +144,9 @@ fn the_target_of_a_truncation_is_not_there() {
     );
 }
 
-/// A leader logs the first transaction of its epoch, which no other server receives, and restarts as a Java server. Its
-/// log lacks the last committed transaction, either because nothing was committed or because the committed transaction
-/// arrived in a snapshot.
+/// A leader logs the first transaction of its epoch, but no other server receives it. The leader then restarts as a
+/// Java server. Its log contains no committed transaction to truncate back to, because either nothing was committed or
+/// it received the committed transactions in a snapshot.
 #[test]
 fn a_java_server_never_keeps_what_it_logged_alone() {
     for has_snapshot in [false, true] {
@@ -242,7 +242,7 @@ fn the_counter_ends() {
     holds(plan, scenario, &[Bug::CounterRunsOn]);
 }
 
-/// A server whose disk was wiped does not vote. It waits for a server that has the history.
+/// A server whose disk was wiped does not vote. It waits until it can get the data from a server that still has it.
 #[test]
 fn a_wiped_voter_does_not_vote() {
     let scenario = |seed: u64, plan: Plan| {
@@ -252,7 +252,8 @@ fn a_wiped_voter_does_not_vote() {
         ensemble.crash(other, false);
         write(&mut ensemble, leader, 5)?;
         ensemble.run_for(100)?;
-        // One server lags behind and the other is empty, so together they must not form a quorum.
+        // One running server has missed some writes and the other has a wiped disk, so together they must not form a
+        // quorum.
         ensemble.crash(leader, false);
         ensemble.wipe(one);
         ensemble.start(one)?;
@@ -265,8 +266,8 @@ fn a_wiped_voter_does_not_vote() {
     holds(plan(3), scenario, &[Bug::WipedVotes]);
 }
 
-/// A leader loses its disk and restarts before its followers notice, so they still name it as their leader. It must not
-/// lead again, because a follower without data would complete its quorum.
+/// A leader's disk is wiped, and it restarts before its followers notice, so they still report it as their leader. It
+/// must not lead again, because it could form a quorum with a follower that has no data either.
 #[test]
 fn a_wiped_leader_does_not_lead_its_former_followers() {
     let scenario = |seed: u64, plan: Plan| {
@@ -278,8 +279,8 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
             assert_eq!(ensemble.leader()?, leader);
             write(&mut ensemble, leader, 5)?;
             ensemble.run_for(100)?;
-            // For some value of `ms`, the wait ends after the newcomer has chosen the leader but before it has
-            // connected.
+            // Try many delays, so that in at least one run the new server has chosen its leader but not yet connected
+            // to it.
             ensemble.start(newcomer)?;
             ensemble.run_for(ms)?;
             ensemble.wipe(leader);
@@ -292,9 +293,9 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
-/// A wiped server has forgotten that it accepted a high epoch from a candidate that then failed. If the wiped server
-/// counted toward the quorum for a new epoch, the next leader could begin a lower epoch, and would then lose the
-/// following election to that candidate.
+/// A server accepts a high epoch from a would-be leader, which then crashes. The server's disk is wiped, so it forgets
+/// that epoch. It must not count toward the quorum for a new epoch. Otherwise, the next leader could start a lower
+/// epoch, and then lose the following election to the server that crashed.
 #[test]
 fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -302,7 +303,8 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             let (witness, wiped, follower, leader, candidate) = (0, 1, 2, 3, 4);
             let mut ensemble = Ensemble::serving(seed, plan)?;
             (0..5).for_each(|index| ensemble.crash(index, false));
-            // The candidate fails twice before its followers have its history, each time in a higher epoch.
+            // The candidate wins two elections, each with a higher epoch. Both times, it crashes before its followers
+            // have synchronized with it.
             ensemble.start(witness)?;
             ensemble.start(wiped)?;
             for ms in [ms / 2, ms] {
@@ -316,7 +318,7 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             [follower, leader]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
-            // The only server that remembers the candidate votes for the leader, but cannot connect to it.
+            // Only `witness` still remembers the candidate's epoch. It votes for `leader`, but cannot connect to it.
             until_elected(&mut ensemble, leader)?;
             ensemble.block(witness, leader);
             ensemble.start(wiped)?;
@@ -344,8 +346,8 @@ fn until_elected(ensemble: &mut Ensemble, index: usize) -> Result<(), Violation>
     Ok(())
 }
 
-/// A wiped server has forgotten that it followed the leader of a later epoch. If it crashes while getting its data back
-/// from a leader, it must not help an earlier leader revive the proposals that were abandoned in the later epoch.
+/// A server follows a new leader, and then forgets this because its disk is wiped. It crashes while recovering its
+/// data. It must not then help the previous leader commit proposals that the new leader had discarded.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
     let scenario = |seed: u64, plan: Plan| {

@@ -21,7 +21,8 @@ enum Failing {
     Leader,
     Joiner,
     Majority,
-    /// A server that is saving the new configuration. It loses power after the given number of steps.
+    /// The server that fails is one that is saving the new configuration. It loses power after the given number of save
+    /// steps.
     Keeper(u64),
 }
 
@@ -119,9 +120,9 @@ fn a_change_that_a_minority_has() {
     }
 }
 
-/// A leader has logged a membership change that no other server has. It then receives the next leader's tree, and
-/// crashes while installing it, at a different step in each run. As long as the change is on its disk, the server must
-/// know the new configuration.
+/// A leader has logged a membership change that no other server has. It then receives the next leader's tree and
+/// crashes while saving it, at a different step in each run. As long as the change is still in its log, the server must
+/// remember the changed configuration.
 #[test]
 fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
     let scenario = |seed: u64, plan: Plan| {
@@ -174,8 +175,8 @@ fn the_leader_leaves_and_its_successor_is_dead() {
     }
 }
 
-/// An operator writes a joining server's initial configuration, which need not list all members. It has no version, so
-/// the committed configuration replaces it.
+/// An operator writes a joining server's initial configuration, which may be incomplete. That configuration has no
+/// version number, so the ensemble's committed configuration replaces it.
 #[test]
 fn joiners_with_lists_that_are_wrong_or_not_whole() {
     for lists in [
@@ -205,8 +206,8 @@ fn joiners_with_lists_that_are_wrong_or_not_whole() {
     }
 }
 
-/// While an observer is disconnected, all voters that it knows leave the ensemble. In Java ZooKeeper, the observer
-/// would never find the ensemble again.
+/// While an observer is disconnected, all the voters listed in its configuration leave the ensemble. In Java ZooKeeper,
+/// the observer would never find the ensemble again.
 #[test]
 fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
     with_seeds(|seed| {
@@ -230,9 +231,10 @@ fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
     });
 }
 
-/// A server with an empty disk is about to join. The first server it reaches is an observer that missed the latest
-/// changes, and whose configuration lists the joining server as the only voter. Neither knows any other voter, so both
-/// must learn the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
+/// A server with an empty disk is about to join. It first reaches an observer that missed the latest membership
+/// changes. That observer's configuration lists the joining server as the only voter. Neither server has the address of
+/// any other voter, so both must get the current configuration from other observers. In Java ZooKeeper, neither would
+/// find the ensemble again.
 #[test]
 fn a_joiner_that_hears_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {

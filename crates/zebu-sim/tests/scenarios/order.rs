@@ -74,7 +74,8 @@ fn a_tree_may_take_longer_than_init_limit() {
     holds(plan, scenario, &[Bug::TransfersIgnored]);
 }
 
-/// The only remaining follower needs the whole tree. The leader does not step down during the transfer.
+/// The leader's only running follower is so far behind that it needs a copy of the whole tree. The leader must not step
+/// down during the transfer.
 #[test]
 fn a_quorum_that_needs_a_large_tree_comes_together() {
     let scenario = |seed: u64, plan: Plan| {

@@ -152,8 +152,8 @@ fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
             let client = ensemble.client((leader + 1) % 3, 30_000);
             ensemble.until_connected(client)?;
             let session = ensemble.session(client);
-            // The leader reads all these requests in one batch, so it refuses one client and replies to the other at
-            // the same time.
+            // Pause the leader so that it reads all of the following requests in one batch. It then refuses the closed
+            // session and replies to the reading client at the same time.
             ensemble.pause(leader, 40);
             ensemble.ask(client, &[Op::Close]);
             ensemble.run_for(15)?;
@@ -255,9 +255,9 @@ fn multis_that_fail_between_sequential_creates() {
     }
 }
 
-/// Two clients resume their sessions on the same follower. One still has writes in flight, so the leader cannot confirm
-/// its session right away. The answer for the other client must wait too, because Java followers with observers expect
-/// answers in request order. The simulator checks this order.
+/// Two clients resume their sessions on the same follower. The first still has writes in flight, so the leader cannot
+/// confirm its session right away. The leader must delay confirming the second session too, because Java followers that
+/// serve observers expect confirmations in request order. The simulator checks this order.
 #[test]
 fn sessions_are_confirmed_in_the_order_in_which_they_were_asked_for() {
     with_seeds(|seed| {

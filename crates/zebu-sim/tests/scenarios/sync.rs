@@ -4,12 +4,12 @@ use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan, Violation};
 
 use crate::{holds, plan, write};
 
-/// Returns the node paths for one round of changes, one for each kind of change.
+/// Returns five node paths for the test to write to. The paths are different in each round.
 fn all_kinds(round: usize) -> [String; 5] {
     ["p", "e", "m", "n", "q"].map(|kind| format!("/{kind}{round}"))
 }
 
-/// Makes a client request one change of each kind. Some of the changes are refused.
+/// Makes a client send one write request of each kind. Some of the writes are refused.
 fn change(ensemble: &mut Ensemble, client: usize, round: usize) {
     let [persistent, ephemeral, multi, never, _] = all_kinds(round);
     let [before, ..] = all_kinds(round.wrapping_sub(3));
@@ -61,8 +61,8 @@ fn a_tree_that_changes_while_it_is_sent() {
     }
 }
 
-/// A server has received the whole tree, so its log lacks the older transactions. It then becomes leader and must
-/// synchronize a server that needs some of those transactions.
+/// A server has caught up by receiving a snapshot, so its log lacks the transactions in that snapshot. It then becomes
+/// leader and must synchronize a server that needs some of those transactions.
 #[test]
 fn a_log_with_a_hole_is_not_sent_across_it() {
     let scenario = |seed: u64, plan: Plan| {
@@ -79,8 +79,8 @@ fn a_log_with_a_hole_is_not_sent_across_it() {
         ensemble.run_for(100)?;
         ensemble.start(last)?;
         ensemble.run_for(1500)?;
-        // Replace the leader, so that the first transaction after the gap starts a new epoch. The zxids then do not
-        // reveal the gap.
+        // Replace the leader, so that the first transaction after the gap in the log starts a new epoch. The gap then
+        // cannot be detected from the zxids.
         ensemble.crash(leader, false);
         let leader = ensemble.leader_except(Some(leader))?;
         write(&mut ensemble, leader, 12)?;
@@ -120,8 +120,8 @@ fn proposals_and_commits_around_newleader() {
     );
 }
 
-/// In some Java releases, followers acknowledge each transaction in a history before acknowledging the history as a
-/// whole.
+/// In some Java releases, followers acknowledge each transaction individually during synchronization, before they
+/// acknowledge `NEWLEADER`.
 #[test]
 fn acknowledgements_come_before_that_of_newleader() {
     let scenario = |seed: u64, plan: Plan| {

@@ -27,9 +27,9 @@ fn a_leader_that_is_cut_off_answers_no_sync() {
     holds(plan(3), scenario, &[Bug::SyncUnconfirmed]);
 }
 
-/// Leader A is isolated and does not know that B has replaced it. B then fails, and one of its old notifications, still
-/// naming A as leader, is redelivered. As a result, C tries to return to A, although C has already promised to follow a
-/// later epoch and has transactions from that epoch.
+/// Leader A is isolated and does not know that B has replaced it. B then fails. The third server, C, receives a
+/// duplicate of an old election message from B, which still names A as leader. C therefore tries to follow A again,
+/// although it has already accepted B's later epoch and has transactions from that epoch.
 #[test]
 fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -168,8 +168,8 @@ fn a_leader_that_is_told_to_end_is_replaced_at_once() {
     });
 }
 
-/// Notifications are lost, duplicated, delayed and reordered. Some arrive just after a server has stopped waiting for a
-/// better vote.
+/// Election messages are lost, duplicated, delayed and reordered. Some arrive just after a server has stopped waiting
+/// for votes and decided on a leader.
 #[test]
 fn notifications_are_lost_doubled_and_late() {
     for voters in [3, 5] {
@@ -201,8 +201,8 @@ fn notifications_are_lost_doubled_and_late() {
     }
 }
 
-/// The connections between a new leader and its voters break before its epoch is established. Each run breaks them
-/// after a different packet.
+/// The connections between a new leader and its followers break before a quorum has synchronized with it. Each run
+/// breaks them after a different packet.
 #[test]
 fn voters_leave_a_leader_before_its_epoch_begins() {
     for packets in 0..8 {
@@ -226,8 +226,8 @@ fn voters_leave_a_leader_before_its_epoch_begins() {
     }
 }
 
-/// A follower takes almost `initLimit`, or longer, to receive and log the history. The ensemble serves clients without
-/// this follower until it eventually joins.
+/// A follower takes almost `initLimit`, or longer, to receive and log its missing transactions. The ensemble serves
+/// clients without this follower until it eventually joins.
 #[test]
 fn a_follower_is_slow_to_take_a_history_over() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {
@@ -238,8 +238,8 @@ fn a_follower_is_slow_to_take_a_history_over() {
             ensemble.crash(slow, false);
             write(&mut ensemble, leader, 20)?;
             ensemble.start(slow)?;
-            // Depending on the seed, the pause starts during the election, while the servers agree on the new epoch, or
-            // while they transfer the history.
+            // Depending on the seed, the follower is paused during the election, while the servers agree on the new
+            // epoch, or during synchronization.
             ensemble.run_for(5 * seed)?;
             ensemble.pause(slow, pause_ms);
             for _ in 0..30 {

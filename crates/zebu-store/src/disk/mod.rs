@@ -142,7 +142,8 @@ pub trait DiskLock: Debug + Send + Sync {
     }
 }
 
-/// Returns whether an operation failed because the disk is out of space or inodes, at least for the current user.
+/// Returns whether an operation failed because the disk has run out of space or inodes, or the current user's quota is
+/// exhausted.
 pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -112,8 +112,8 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
         let file = match OpenOptions::new().create(true).truncate(false).write(true).open(path) {
-            // The file was created by another user, for example because the server was once run as root. Locking does
-            // not need write access.
+            // The lock file belongs to another user, for example because the server was once run as root. Open it
+            // read-only, which is enough to lock it.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => File::open(path).map_err(|_| error)?,
             opened => opened?,
         };

@@ -14,8 +14,8 @@ fn wait_for(members: &Members, number: usize, node: &str) -> Client {
     client
 }
 
-/// Returns whether a snapshot's nodes are followed by a digest (zxid, version, value) and the last zxid. Each of these
-/// two sections has its own checksum and end marker.
+/// Returns whether a snapshot file has both trailing sections after its nodes: the digest (zxid, version and value) and
+/// the last zxid. Each section ends with its own checksum and end marker.
 fn is_whole(snapshot: &[u8]) -> bool {
     const END: &[u8] = b"\0\0\0\x01/";
     let last_zxid = 8 + 8 + END.len();
@@ -44,7 +44,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     let mut members = Members::start(3, |_| {});
     let leader = members.leader();
     let mut client = members.client(leader, 30_000);
-    // Write more transactions than the leader keeps in memory for learners.
+    // Write more transactions than the leader caches in memory for learners that need to catch up.
     for number in 0..700 {
         client.create(&format!("/n{number}"), b"x", 0);
     }
@@ -67,7 +67,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
         is_whole(&file),
         "the received snapshot must end with a digest and the last zxid, like the member's own"
     );
-    // The restored member must count toward a quorum, both in elections and for writes.
+    // The member that has caught up must count toward a quorum, both in elections and for writes.
     let third = members.all().find(|number| ![leader, away].contains(number)).unwrap();
     members.stop(third);
     client.create("/with-two", b"", 0);
@@ -137,8 +137,8 @@ fn members_count_elections_and_messages() {
 /// written since then would be lost.
 #[test]
 fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
-    /// How long the test watches the leader. If nothing prevented it, the member with the old data would replace the
-    /// leader within this time.
+    /// How long the test checks that the leader stays the same. Without a safeguard, the member with the old data would
+    /// take over within this time.
     const WATCHED: Duration = Duration::from_secs(2);
     let mut members = Members::start(3, |_| {});
     // Each election begins a new epoch.

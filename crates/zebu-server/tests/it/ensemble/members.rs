@@ -21,8 +21,8 @@ pub(crate) struct Members {
     members: Vec<Member>,
     membership: QuorumConfig,
     configure: Configure,
-    /// Number of members in the initial configuration, or `None` if the configuration is static. With a dynamic
-    /// configuration, every server stores it in files.
+    /// Number of members in the initial dynamic configuration, or `None` if the configuration is static. Each server
+    /// stores a dynamic configuration in its own files.
     first: Option<usize>,
 }
 
@@ -295,7 +295,7 @@ impl Members {
         self.other_than(self.leader())
     }
 
-    /// Returns the first running member other than `not`.
+    /// Returns the first running member, excluding the member whose number is passed in `not`.
     pub(crate) fn other_than(&self, not: usize) -> usize {
         let mut others = self.all().filter(|number| *number != not);
         others.find(|number| self.members[number - 1].server.is_some()).unwrap()

@@ -139,8 +139,8 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
     client.create("/mine", b"", EPHEMERAL);
     let mut silent = members.client(OBSERVER, SHORT_MS);
     silent.create("/silent", b"", EPHEMERAL);
-    // Only the leader expires sessions, so the follower must report to the leader which of these two sessions is
-    // active.
+    // Only the leader expires sessions, so the follower must tell the leader which of the observer's two client
+    // sessions is still active.
     let mut witness = members.client(leader, LONG_MS);
     until("the other session expires", || {
         client.call(op::PING, b"");
@@ -210,7 +210,7 @@ fn a_restarted_observer_receives_the_log_or_the_whole_tree_from_a_follower() {
     until_shown(&mut members.client(OBSERVER, LONG_MS), "/before");
     for wiped in [false, true] {
         members.stop(OBSERVER);
-        // Write more transactions than a follower keeps in memory for learners.
+        // Write more transactions than a follower caches in memory for observers that need to catch up.
         for number in 0..600 {
             client.create(&format!("/{wiped}{number}"), b"x", 0);
         }
@@ -313,7 +313,8 @@ fn observer_info(sid: i64) -> Vec<u8> {
     .to_vec()
 }
 
-/// Returns the messages an observer sends before it starts following. The observer's history ends at `last_zxid`.
+/// Returns the handshake messages that an observer sends to the server it wants to follow. `last_zxid` is the
+/// observer's last transaction.
 fn following(sid: i64, last_zxid: Zxid) -> Vec<u8> {
     let ack_epoch = LearnerMessage::<&[u8]>::AckEpoch {
         last_zxid,
@@ -331,8 +332,8 @@ fn last_zxid(members: &Members, number: usize) -> Zxid {
     Zxid(i64::from_str_radix(zxid.unwrap(), 16).unwrap())
 }
 
-/// A client sends a write to an observer, then moves to the follower that feeds the observer and writes a newer value
-/// there. Only then does the observer forward the older write.
+/// A client sends a write to an observer. It then reconnects to the follower that the observer is connected to, and
+/// writes a newer value there. Only then does the observer forward the older write.
 #[test]
 fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
     let port = free_port();

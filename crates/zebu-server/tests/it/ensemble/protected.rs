@@ -159,8 +159,8 @@ fn ensemble_changes_to_tls_and_back_one_server_at_a_time_under_writes() {
 fn member_with_a_foreign_certificate_cannot_join_and_the_others_serve() {
     let [own, foreign] = [Authority::new(), Authority::new()];
     let mut stranger = foreign.issue("127.0.0.1");
-    // This server trusts the other members' certificates, so a connection can fail only because they reject its
-    // certificate.
+    // This server trusts the other members' certificates. If a connection fails, it must therefore be because they
+    // reject this server's certificate.
     stranger.trust_store = own.trusted();
     let mut members = Members::with_observers(3, 0, encrypt(&own.issue("127.0.0.1")));
     members.run(1);

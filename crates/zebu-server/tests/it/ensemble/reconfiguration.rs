@@ -213,7 +213,7 @@ fn all_members_are_replaced_at_once() {
 fn a_server_moves_to_other_ports() {
     let mut members = three_of(4);
     let follower = members.follower();
-    // The follower keeps its id but takes over the fourth server's ports. That server is not running.
+    // The follower keeps its id but switches to the ports reserved for server 4, which is not running.
     let (old, new) = (members.address(follower), members.address(4));
     let line = members.line(4).replace("server.4", &format!("server.{follower}"));
     let mut client = members.client(members.leader(), 30_000);
@@ -271,7 +271,8 @@ fn one_server_grows_into_an_ensemble_and_shrinks_back() {
     assert_eq!(reconfig(&mut client, None, Some("1")).err, BAD_ARGUMENTS);
 }
 
-/// Java ZooKeeper fails here: an observer that knows only former voters never finds the ensemble again.
+/// An observer must find the ensemble even if none of the servers in its configuration is still a voter. In Java
+/// ZooKeeper, it never does.
 #[test]
 fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     let mut members = three_of(6);
@@ -321,7 +322,8 @@ fn invalid_changes_are_refused() {
     assert_eq!(reconfig(&mut client, Some("nonsense"), None).err, BAD_ARGUMENTS);
     let two_addresses = "server.4=127.0.0.1:1:2|127.0.0.1:3:4:observer;5";
     assert_eq!(reconfig(&mut client, Some(two_addresses), None).err, BAD_ARGUMENTS);
-    // The server must not keep waiting for the refused change to complete; it must still handle other requests.
+    // After refusing the configuration change, the server must still handle other requests instead of waiting for the
+    // change to complete.
     client.create("/a", b"", 0);
     assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
 }
@@ -348,7 +350,7 @@ fn with_an_observer_that_writes_no_log() -> Members {
     members
 }
 
-/// Updates a stopped member's files with a newer configuration that makes the observers voters.
+/// Edits a stopped member's files so that they hold a newer configuration in which all observers are voters.
 fn make_observers_vote(dir: &Path) {
     let file = dir.join("zoo.cfg");
     let text = fs::read_to_string(&file).unwrap();
@@ -363,8 +365,8 @@ fn make_observers_vote(dir: &Path) {
     fs::write(&file, text.replace(before, &after)).unwrap();
 }
 
-/// Restarts these members, then checks that member 4 still has the transactions it held only in memory while it was an
-/// observer.
+/// Restarts the members in `numbers`. Then checks that member 4 still has the transactions that it received as an
+/// observer, when it kept them only in memory.
 fn has_all_on_disk(members: &mut Members, numbers: &[usize]) {
     for number in numbers {
         members.stop(*number);

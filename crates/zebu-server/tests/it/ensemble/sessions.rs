@@ -39,8 +39,8 @@ fn try_exists(members: &Members, number: usize, node: &str) -> Option<i32> {
     Some(err)
 }
 
-/// Regression test (found by the simulator): the leader held a sync back until a later write was committed, answered
-/// the write first, and panicked.
+/// Regression test for a bug found by the simulator. The leader delayed a sync until a later write was committed,
+/// answered the write before the sync, and then panicked.
 #[test]
 fn a_leader_answers_a_sync_before_a_write_sent_with_it() {
     let members = Members::start(3, |_| {});
@@ -169,7 +169,8 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     assert!(answered > MOVES * REQUESTS / 4, "{answered}");
 }
 
-/// A late request arrives on a session's old connection after its new connection has closed.
+/// A session moves to a new connection, which then closes. Only afterwards does a delayed request arrive on the
+/// session's old connection.
 #[test]
 fn a_late_request_is_refused_after_its_session_moved_to_the_leader_and_disconnected() {
     let members = Members::start(3, |_| {});
@@ -262,7 +263,8 @@ fn a_stopping_leader_reports_committed_writes_to_its_followers() {
     check_last_reports(|_| {});
 }
 
-/// With TLS, the last commits are sent by another thread rather than by the node thread.
+/// A stopping leader must also deliver its final commit messages over TLS, where they are sent by a thread other than
+/// the node thread.
 #[test]
 fn a_stopping_leader_reports_committed_writes_to_its_followers_by_tls() {
     check_last_reports(encrypt(&Authority::new().issue("127.0.0.1")));

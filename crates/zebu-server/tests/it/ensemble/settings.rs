@@ -19,7 +19,7 @@ fn until_shown(members: &Members, number: usize, node: &str) -> Client {
     client
 }
 
-/// Writes more transactions than a leader keeps in memory for learners.
+/// Writes more transactions than a leader caches in memory for learners that need to catch up.
 fn write_much(client: &mut Client, part: &str) {
     for number in 0..600 {
         client.create(&format!("/{part}{number}"), b"x", 0);
@@ -103,8 +103,8 @@ fn the_log_size_limit_for_learners_is_configurable() {
 fn the_number_of_transactions_in_memory_is_configurable() {
     let mut members = Members::start(3, |config| {
         config.ensemble.commit_log_count = 1000;
-        // With this setting, the leader never sends transactions from its log. It sends the whole tree if a transaction
-        // is no longer in memory.
+        // With a negative `snapshot_size_factor`, the leader never reads its log to bring a learner up to date. If a
+        // missing transaction is no longer in memory, the leader sends the whole tree.
         config.ensemble.snapshot_size_factor = -1.0;
     });
     let leader = members.leader();
