@@ -44,7 +44,7 @@ pub fn default_realm(settings: &KerberosSettings) -> Result<Option<String>, Sasl
     Ok(config.default_realm().map(str::to_owned))
 }
 
-/// The kind of connection to authenticate. Tokens for one kind are not valid for the other.
+/// The kind of connection to authenticate. A SASL token created for one kind of connection is not valid for the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     /// A connection between a client and a server.

@@ -7,8 +7,8 @@ use regex_lite::{Captures, Regex};
 
 use crate::SaslError;
 
-/// Rules that map a Kerberos principal to an id. Names without a realm, such as those of password-authenticated users,
-/// are left unchanged.
+/// Rules that map a Kerberos principal to the id used in ACLs. Names without a realm, such as those of users who log in
+/// with a password, are left unchanged.
 #[derive(Clone, Debug)]
 pub struct NameRules {
     rules: Vec<Rule>,
@@ -35,9 +35,11 @@ enum Rule {
 /// `RULE:[parts:format](pattern)s/from/to/g`.
 #[derive(Clone, Debug)]
 struct Rewrite {
-    /// The rule applies only to principals with this many parts, not counting the realm.
+    /// Number of name components that a principal must have for this rule to apply. For example, `service/host@REALM`
+    /// has two.
     parts: usize,
-    /// Format string for the name: `$0` is the realm, and `$1` and `$2` are the parts of the principal.
+    /// Template for the string that the rule builds from a principal. `$0` stands for the realm, and `$1` and `$2` for
+    /// the first and second name components.
     format: String,
     /// Pattern that the whole formatted string must match.
     pattern: Option<Regex>,
@@ -111,8 +113,8 @@ impl NameRules {
             .rules
             .iter()
             .filter_map(|rule| rule.apply(&parts, &self.default_realm));
-        // Use only the first rule that applies. If its result still contains a host or realm, the client keeps its full
-        // name.
+        // Use only the first rule that applies. If the name that it produces still contains a host or realm, use the
+        // client's full principal name as the id.
         let Some(mut id) = shorts.next().filter(|short| !short.contains(['/', '@'])) else {
             return Ok(name.to_owned());
         };
@@ -127,8 +129,8 @@ impl NameRules {
 }
 
 impl Rule {
-    /// Returns the short name for a principal with these parts (realm, name, host), or `None` if the rule does not
-    /// apply to it.
+    /// Applies the rule to a principal, given as realm, name and host. Returns the resulting short user name, or `None`
+    /// if the rule does not match.
     fn apply(&self, parts: &[Option<&str>; 3], default_realm: &str) -> Option<String> {
         let rewrite = match self {
             Self::Default => return parts[1].filter(|_| parts[0] == Some(default_realm)).map(str::to_owned),
@@ -166,9 +168,9 @@ fn expand<'a>(format: &str, text: impl Fn(usize) -> Option<&'a str>) -> Option<S
     Some(expanded)
 }
 
-/// Replaces each `$number` with the corresponding capture group, like `java.util.regex.Matcher`. Uses as many digits as
-/// still form a valid group number. A backslash escapes the next character. Returns `None` if a referenced group does
-/// not exist.
+/// Replaces each `$number` in `to` with the text of that regex capture group, like `java.util.regex.Matcher`. After a
+/// `$`, digits are consumed for as long as they form the number of an existing group. A backslash escapes the next
+/// character. Returns `None` if a referenced group does not exist.
 fn fill<'a>(to: &str, groups: usize, group: impl Fn(usize) -> &'a str) -> Option<String> {
     let mut filled = String::new();
     let mut chars = to.chars().peekable();

@@ -8,7 +8,8 @@ use crate::SaslError;
 /// Number of random bytes in a nonce. This is a multiple of 3, so the Base64 text needs no padding.
 const NONCE_BYTES: usize = 30;
 
-/// Returns a random string that needs no quoting in any mechanism.
+/// Returns a random Base64 string for use as a nonce. It contains no characters that a SASL mechanism would have to
+/// escape.
 pub(crate) fn nonce() -> Result<String, SaslError> {
     Ok(STANDARD.encode(key::<NONCE_BYTES>()?))
 }

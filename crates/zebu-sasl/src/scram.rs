@@ -37,7 +37,7 @@ pub(crate) fn is_first_message(token: &[u8]) -> bool {
     matches!(token, [b'n' | b'y', b',', ..] | [b'p', b'=', ..])
 }
 
-/// Every user's keys, derived from their password.
+/// The SCRAM keys of all users. Each user's keys are derived from that user's password.
 pub(crate) struct Keys {
     /// Random key used to derive each user name's salt. Unknown names get a stable salt too, so the salt does not
     /// reveal which users exist.
@@ -110,7 +110,7 @@ impl Keys {
         sign(&self.salts, &["salt:", prepared])
     }
 
-    /// Returns random keys, which no password matches.
+    /// Returns dummy keys that match no password. They are used to check logins with an unknown user name.
     fn decoy(&self) -> Verifier {
         Verifier::new(&self.salts)
     }
@@ -124,7 +124,8 @@ impl Verifier {
         }
     }
 
-    /// Verifies the client's proof over the signed messages. Returns the server's final message.
+    /// Verifies the client's proof that it knows the password. `signed` holds the messages that the proof covers.
+    /// Returns the server's final message, or `None` if the proof is wrong.
     fn check(&self, signed: &str, proof: &Hash) -> Option<String> {
         let client_key = xor(proof, &sign(&self.stored_key, &[signed]));
         let is_valid = bool::from(Sha256::digest(client_key).ct_eq(&self.stored_key));
@@ -139,10 +140,11 @@ pub(crate) struct Offer {
     user: String,
     /// Whether the client asked to act as a different user (an authorization id other than its own name).
     is_other_user: bool,
-    /// The expected start of the client's final message: the header from its first message, followed by both nonces.
+    /// The text that the client's final message must start with: the header of the client's first message, followed by
+    /// the client's and the server's nonces.
     expected: String,
-    /// The client's first message without its header, followed by the server's reply. Both sides' signatures cover
-    /// these messages.
+    /// The client's first message without its header, followed by the server's reply to it. The client and the server
+    /// both sign these messages to prove that they know the password.
     signed: String,
 }
 
@@ -188,7 +190,8 @@ fn offer(token: &[u8], nonce: &str, salt: impl FnOnce(&str) -> (Vec<u8>, u32)) -
 pub(crate) fn check(keys: &Keys, offer: &Offer, token: &[u8]) -> Result<(String, Vec<u8>), SaslError> {
     let (signed, proof) = signed_and_proof(offer, token)?;
     let prepared = prepared(&offer.user);
-    // Take the same time for unknown users as for wrong passwords, so that the delay does not reveal which users exist.
+    // Check an unknown user against dummy keys. This takes as long as rejecting a wrong password, so the response time
+    // does not reveal which users exist.
     let decoy = keys.decoy();
     let user = keys.users.get(&*prepared);
     let verifier = user.map_or(&decoy, |user| keys.verifier(&prepared, user));
@@ -247,7 +250,7 @@ pub(crate) fn request(user: &str, nonce: String) -> (Vec<u8>, Request) {
 pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result<(Vec<u8>, Expected), SaslError> {
     let message = text(token)?;
     let mut attributes = message.split(',');
-    // Java servers ignore the first token and reply with a DIGEST-MD5 challenge.
+    // This fails with a Java server, which ignores the client's SCRAM token and replies with a DIGEST-MD5 challenge.
     let nonce = attributes
         .next()
         .and_then(|nonce| nonce.strip_prefix("r="))
@@ -295,7 +298,8 @@ fn text(token: &[u8]) -> Result<&str, SaslError> {
     str::from_utf8(token).map_err(|_| SaslError::Invalid("a message that is not UTF-8"))
 }
 
-/// Returns the value of an attribute, such as `n=bob`. The order of attributes is fixed.
+/// Returns the value of a SCRAM attribute, for example `bob` for `n=bob`. Attributes appear in a fixed order, so `text`
+/// must start with the expected `prefix`.
 fn attribute<'a>(text: Option<&'a str>, prefix: &str) -> Result<&'a str, SaslError> {
     text.and_then(|text| text.strip_prefix(prefix))
         .filter(|value| !value.is_empty())

@@ -9,7 +9,8 @@ use crate::kerberos::{Acceptor, AcceptorExchange};
 use crate::users::Users;
 use crate::{KerberosSettings, LoginError, NameRules, SaslError, Section, Service, digest_md5, random, scram};
 
-/// The administrator's user name. A setting can override this user's password. Source: `SaslServerCallbackHandler`.
+/// The administrator's user name. `SASLAuthenticationProvider.superPassword` can override this user's password. Source:
+/// `SaslServerCallbackHandler`.
 const SUPER: &str = "super";
 
 /// The users that a server accepts, from a section of the JAAS file.

@@ -155,7 +155,7 @@ fn server_that_does_not_know_the_password_is_refused() {
     assert_eq!(client.step(reply), Err(SaslError::WrongServer));
 }
 
-/// Inputs for the property tests: `valid` with some bytes changed, or arbitrary bytes.
+/// Generates inputs for property tests: either a copy of `valid` with a few bytes changed, or arbitrary bytes.
 fn damaged(valid: &'static [u8]) -> impl Strategy<Value = Vec<u8>> {
     let changes = vec((any::<Index>(), any::<u8>()), 0..4);
     let changed = changes.prop_map(move |changes| {

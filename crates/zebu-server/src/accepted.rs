@@ -31,7 +31,7 @@ pub(crate) struct Secured {
     pub(crate) ids: Vec<Id>,
 }
 
-/// Distributes values among threads in round-robin order.
+/// Distributes work items, such as new connections, among threads in round-robin order.
 pub(crate) struct InTurn<T> {
     threads: Vec<UnboundedSender<T>>,
     next: AtomicUsize,
@@ -45,8 +45,8 @@ impl<T> InTurn<T> {
         }
     }
 
-    /// Passes a value to the next thread in the rotation. If that thread has stopped, drops the value, because the
-    /// server is stopping.
+    /// Sends `value` to the next thread in round-robin order. If that thread has exited, the server is shutting down,
+    /// so the value is dropped.
     pub(crate) fn hand_over(&self, value: T) {
         let next = self.next.fetch_add(1, Ordering::Relaxed);
         let _ = self.threads[next % self.threads.len()].send(value);

@@ -121,8 +121,8 @@ impl Acceptor {
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }
-                // Close the old socket and retry. The old socket may be in the way, because a port cannot be bound to
-                // the wildcard address and a specific address at the same time.
+                // Close the old listening socket and retry. It may be the cause of the failure, because a port cannot
+                // be bound to the wildcard address and a specific address at the same time.
                 Err(_) if old.take().is_some() => continue,
                 Err(error) if !is_told => {
                     tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");

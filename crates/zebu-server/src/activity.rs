@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long a reader waits for the table's lock. Threads hold the lock only while registering themselves.
+/// How long to wait for the lock on `THREADS` when reporting what the threads are doing. The threads being reported on
+/// hold this lock only while they register themselves.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -174,7 +175,8 @@ impl Drop for During {
     }
 }
 
-/// Configures a runtime so that its threads record `activity` whenever they have work.
+/// Configures a Tokio runtime so that its threads report `activity` while they are running, and report being idle while
+/// they are parked.
 pub(crate) fn note(runtime: &mut tokio::runtime::Builder, activity: Activity) -> &mut tokio::runtime::Builder {
     runtime
         .on_thread_park(|| begin(Activity::Idle))
@@ -194,7 +196,8 @@ pub(crate) fn all() -> Option<Vec<Busy>> {
     Some(all)
 }
 
-/// Returns the longest time that any thread has currently been busy with `activity`, in milliseconds.
+/// Finds the thread that has been busy with `activity` the longest, and returns that time in milliseconds. Only threads
+/// that are still busy with it count.
 pub(crate) fn longest_ms(activity: Activity) -> Option<u64> {
     let busy = all()?.into_iter().filter(|busy| busy.activity == activity.text());
     busy.filter_map(|busy| busy.for_ms).max()

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 
 use crate::config::Limits;
 
-/// Number of file descriptors reserved for files. The server needs about a dozen: for the current and next log files, a
-/// snapshot, their directories, the small files in those directories, and the files that four-letter commands read (one
-/// at a time per command).
+/// Number of file descriptors reserved for files. The server needs about a dozen. They cover the current and next
+/// transaction log files, a snapshot, the data and log directories, and the small files in those directories. In
+/// addition, each four-letter command may have one file open at a time.
 const DESCRIPTORS_OF_FILES: u64 = 16;
 /// Number of file descriptors reserved for connections from other servers. The same number is reserved for HTTP
 /// connections; see [`User`].
@@ -94,8 +94,8 @@ impl Drop for Place {
     }
 }
 
-/// The kinds of peer that connect to this server, most important first. Every kind but the last has a reserve of file
-/// descriptors that less important kinds cannot use.
+/// The kinds of peer that connect to this server, most important first. Some file descriptors are reserved for other
+/// servers and some for HTTP clients. A less important kind of peer cannot use those descriptors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum User {
     /// Another ensemble member. Without connections between its members, the ensemble cannot have a leader.
@@ -108,8 +108,9 @@ pub(crate) enum User {
 
 /// Reserves some file descriptors for files, so that connections cannot use them.
 pub(crate) struct Descriptors {
-    /// Connections may use only descriptors below this number. The others are reserved for more important connections
-    /// and for files, because a server that cannot open its next log file has to stop.
+    /// A connection is accepted only if its file descriptor is below this number. Higher descriptors are reserved for
+    /// more important kinds of connection and for files. Files need a reserve because the server has to stop if it
+    /// cannot open its next transaction log file.
     max: u64,
 }
 
@@ -122,7 +123,8 @@ impl Descriptors {
 
     /// `limit` is the number of files that this process may open.
     fn below(limit: u64, user: User) -> Self {
-        // With a very low limit, reserve at most a quarter of the descriptors in total.
+        // If the open-file limit is very low, shrink the reserves so that together they take at most a quarter of the
+        // descriptors.
         let [files, connections] =
             [DESCRIPTORS_OF_FILES, DESCRIPTORS_OF_CONNECTIONS].map(|count| count.min(limit / 12));
         let reserved = match user {

@@ -7,7 +7,8 @@ use parking_lot::RwLock;
 use zebu_node::Replica;
 use zebu_tree::Tree;
 
-/// The replica (the result of all transactions applied so far) behind a lock, plus a generation number for its tree.
+/// This server's copy of the data, with all transactions so far applied, behind a lock. Also holds a counter that
+/// increases whenever the whole tree is replaced.
 pub(crate) struct Applied {
     replica: RwLock<Replica>,
     tree_generation: AtomicU64,
@@ -21,8 +22,9 @@ impl Applied {
         }
     }
 
-    /// Returns the tree's generation number, which changes whenever the tree is replaced. Call this with the replica
-    /// locked. Work that releases the lock between steps must not continue if the number has changed.
+    /// Returns a number that changes whenever the whole tree is replaced. Call this while holding the lock on the
+    /// replica. A task that releases the lock between steps must compare the number each time, and stop if it has
+    /// changed.
     pub(crate) fn tree_generation(&self) -> u64 {
         self.tree_generation.load(Ordering::Acquire)
     }

@@ -29,16 +29,16 @@ use crate::{handshake, words};
 /// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
 /// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Smallest socket read size, used only while unhandled requests take up a lot of memory. It is still large enough for
-/// a small TLS record.
+/// Minimum size of a socket read, in bytes. Reads are only this small while buffered requests use a lot of memory. The
+/// size is still enough for a small TLS record.
 const READ_BYTES_MIN: usize = 1 << 10;
-/// How often a connection checks whether enough memory is free for a large reply that is being held back.
+/// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// After a read of at least this many bytes, the connection yields to other connections before reading again. A client
-/// that sends nonstop can therefore occupy the thread for only a few thousand requests at a time.
+/// After reading at least this many bytes at once, a connection lets other connections run before it reads again. A
+/// client that sends continuously therefore gets only a few thousand requests processed before the thread moves on.
 const MUCH_BYTES: usize = 64 << 10;
-/// The buffer of unhandled bytes grows by doubling. It is shrunk if its capacity is at least this many times its
-/// length.
+/// A connection's input buffer is shrunk when its capacity reaches this multiple of its length. The buffer grows by
+/// doubling, so some spare capacity is normal.
 const KEPT_SLACK: usize = 4;
 
 thread_local! {
@@ -64,12 +64,13 @@ struct Incoming {
     /// Whether the connection's first frame has yet to be handled.
     is_new: bool,
     requests: Requests,
-    /// Bytes not yet handled: an incomplete frame, or complete frames that have to wait.
+    /// Input buffer: bytes that have been received but not processed yet. It holds an incomplete frame (a
+    /// length-prefixed message), or complete frames whose processing is paused.
     kept: Vec<u8>,
     /// Number of bytes in `kept` that are currently counted toward the memory limits.
     reported_kept: usize,
-    /// Memory reservation for the first frame in `kept`. `None` if the frame is small, or only a small part of it has
-    /// arrived.
+    /// Memory reservation for receiving the first message in the `kept` buffer. `None` if the message is small, or if
+    /// only a small part of it has arrived.
     room: Option<Box<Room>>,
     /// Whether the last read was so large that more data may be waiting. If so, other connections should be served
     /// first.
@@ -116,9 +117,9 @@ impl Client {
         PanicGuard::new(&self.shared)
     }
 
-    /// Serves the client until the connection is closed. The futures of this function and [`Client::wait`] hold only
-    /// the state of the common code path. Futures for all other paths are boxed, so they take no memory on idle
-    /// connections.
+    /// Serves the client until the connection is closed. To keep idle connections small, the futures of this function
+    /// and [`Client::wait`] hold only the state needed for the common case. Less common cases use boxed futures, which
+    /// are allocated only when needed.
     pub(crate) async fn run(&mut self) {
         let mut flow = match &self.conn.records {
             None => Flow::Read,
@@ -148,8 +149,8 @@ impl Client {
             }
             let is_blocked = self.write();
             if flow == Flow::Wait && !is_blocked && self.incoming.may_go_on() {
-                // The connection was paused because of unsent output, which has now been sent. Let the other
-                // connections on this thread run first.
+                // Request processing was paused because too much output was pending, and that output has now been sent.
+                // Before resuming, let the other connections on this thread run.
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -166,8 +167,9 @@ impl Client {
         }
     }
 
-    /// Waits until there are bytes to read (if `wants_bytes`), the socket accepts more output (if `is_blocked`), or the
-    /// connection is woken by the node thread or by server shutdown. Returns `None` if nothing was read.
+    /// Waits for one of three events: input arrives (only if `wants_bytes`), the socket becomes writable (only if
+    /// `is_blocked`), or another thread wakes the connection, for example at shutdown. Returns `None` if nothing was
+    /// read.
     async fn wait(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let is_held_back = self.incoming.awaits_room()
             || self.incoming.requests.waits_for_others()
@@ -188,8 +190,8 @@ impl Client {
         }
     }
 
-    /// Like [`Client::wait`], for a connection that is held back because its client is not reading replies or because a
-    /// server-wide limit is exceeded.
+    /// Like [`Client::wait`], but for a connection that is paused because its client is not reading replies or because
+    /// a server-wide limit has been reached.
     async fn wait_held_back(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let Self {
             conn,
@@ -284,7 +286,8 @@ impl Client {
                 }
             }
         };
-        // Set a time limit: if the connection failed for another reason, the client may keep sending.
+        // Limit the time spent on the remaining requests. If the write failed for a reason other than a disconnect, the
+        // client may keep sending indefinitely.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, handling).await;
     }
 
@@ -333,8 +336,8 @@ impl Incoming {
         Flow::Closed
     }
 
-    /// Returns whether a paused connection can resume: either the client has drained enough of its pending replies, or
-    /// the connection paused only to let other connections run.
+    /// Returns whether a paused connection can resume processing requests. It can if the client has read enough of its
+    /// pending replies, or if the connection paused only to let other connections run.
     fn may_go_on(&self) -> bool {
         self.conn.is_choked.load(Ordering::Acquire) && self.shared.limits.may_answer(self.conn.outbox.len())
     }
@@ -364,8 +367,8 @@ impl Incoming {
         self.settle(used, flow)
     }
 
-    /// Counts this connection's unhandled bytes toward the memory limits, and reserves memory for a large frame. `used` is
-    /// the number of bytes that have just been handled.
+    /// Updates the server's count of buffered request bytes, and reserves memory if a large request is arriving. `used`
+    /// is the number of bytes that have just been processed.
     fn settle(&mut self, used: usize, flow: Flow) -> Flow {
         self.shared.limits.partial(self.reported_kept, self.kept.len());
         self.reported_kept = self.kept.len();
@@ -384,10 +387,11 @@ impl Incoming {
         flow
     }
 
-    /// Records this connection's state for the periodic connection check.
+    /// Publishes how much of an incomplete request has arrived, how much memory is reserved for it, and whether the
+    /// connection is waiting for memory. The periodic check for stalled clients reads these values.
     fn note_state(&self, flow: Flow) {
-        // Count the remaining bytes as an unfinished request only if the server is waiting for the client to send more.
-        // Otherwise, the client is waiting for the server.
+        // Report the buffered bytes as an incomplete request only if the server is ready to read more. If the server
+        // has paused reading, the delay is not the client's fault.
         let is_awaited = flow == Flow::Read && !self.awaits_room();
         let unfinished = if is_awaited { self.kept.len() } else { 0 };
         self.conn.unfinished.store(unfinished, Ordering::Relaxed);
@@ -402,7 +406,7 @@ impl Incoming {
         matches!(self.room.as_deref(), Some(Room::Awaited(_)))
     }
 
-    /// Returns the length of the first frame, if memory is reserved for it.
+    /// Returns the number of bytes reserved for the request being received, or `None` if no memory is reserved for it.
     fn reserved_bytes(&self) -> Option<usize> {
         match self.room.as_deref()? {
             Room::Reserved(reserved) => Some(reserved.bytes),
@@ -410,8 +414,8 @@ impl Incoming {
         }
     }
 
-    /// Waits until memory is reserved for the first frame. If the future is dropped, the frame keeps its place in the
-    /// queue.
+    /// Waits until memory has been reserved for the request being received. If this future is dropped, the request
+    /// keeps its place among those waiting for memory.
     async fn wait_for_room(&mut self) {
         if let Some(Room::Awaited(reserving)) = self.room.as_deref_mut() {
             let reserved = reserving.await;
@@ -420,9 +424,9 @@ impl Incoming {
         }
     }
 
-    /// Returns the maximum number of bytes to read from the socket. While unhandled requests use a lot of memory, the
-    /// connection reads only the rest of its first frame if memory is reserved for it, or otherwise only the small
-    /// amount that needs no reservation.
+    /// Returns the maximum number of bytes to read from the socket. Reads are restricted while buffered requests use a
+    /// lot of memory. A connection that has reserved memory for a request then reads only the rest of that request. Any
+    /// other connection reads only the small amount that is allowed without a reservation.
     fn read_bytes_max(&self) -> usize {
         if !self.shared.limits.is_crowded() {
             return READ_BYTES;
@@ -447,7 +451,7 @@ impl Incoming {
         }
         match self.conn.session_handle() {
             Some(session) => self.requests.handle(&self.shared, &self.conn, session, bytes),
-            // The node thread is checking the handshake. Further bytes from the client have to wait.
+            // The client's connect request is still being checked, so leave any further input in the buffer for now.
             None => (0, Flow::Wait),
         }
     }
@@ -466,7 +470,8 @@ async fn discard(read_half: &mut OwnedReadHalf) -> bool {
     .await
 }
 
-/// Like [`read`], but first waits until memory is reserved for the next frame, if it needs a reservation.
+/// Like [`read`], but if the incoming request is large enough to need a memory reservation, first waits for that
+/// reservation.
 async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
     incoming.wait_for_room().await;
     read(read_half, conn, incoming).await
@@ -475,8 +480,8 @@ async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &m
 /// Reads from the socket once, and handles the data.
 async fn read(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
     poll_fn(|context| {
-        // The client may have closed the TLS connection in the same packet that contained its last request. Check this
-        // here, because the socket itself does not report it.
+        // The client may have ended the TLS session in the same packet as its last request. Check the TLS state for
+        // this, because reading from the socket would not reveal it.
         if conn.records.as_ref().is_some_and(|records| records.lock().has_ended()) {
             return Poll::Ready(incoming.lost());
         }
@@ -528,8 +533,8 @@ fn frame_bytes(bytes: &[u8]) -> usize {
         .map_or(0, |len| 4 + u32::from_be_bytes(*len) as usize)
 }
 
-/// Removes the handled bytes from the front. Frees most of the unused capacity too, because the memory limits count
-/// a buffer's length, not its capacity.
+/// Removes the first `used` bytes from the input buffer. Shrinks the buffer if it is mostly empty, because the server's
+/// memory limits count only the buffer's length, not its capacity.
 fn forget_front(kept: &mut Vec<u8>, used: usize) {
     kept.drain(..used);
     if kept.len() <= kept.capacity() / KEPT_SLACK {
@@ -607,7 +612,7 @@ mod tests {
         server.stop();
     }
 
-    /// Once an operator makes authentication schemes mandatory, the log must show which clients are refused.
+    /// If the server requires authentication, its log must identify the clients that it refuses for not authenticating.
     #[test]
     fn client_without_a_required_id_is_named_in_the_log() {
         let log = CapturedLog::default();

@@ -15,14 +15,14 @@ use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
-/// How long a client may be kept waiting while the server loads its data, before its connection is closed. Most servers
-/// finish loading sooner, so they never close a connection for this reason.
+/// Grace period before the server starts closing new connections while it loads its data. Most servers finish loading
+/// within this time, so they never turn a client away.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// How long a new connection may stay open without sending anything while the server loads its data.
 const SILENCE: Duration = Duration::from_secs(1);
-/// Maximum number of connections that are kept open without having sent anything while the server loads its data. At
-/// the limit, a new connection evicts the oldest.
+/// Maximum number of silent connections (those that have not sent anything yet) to keep open while the server loads its
+/// data. When the limit is reached, the oldest one is closed to make room.
 const SILENT_MAX: usize = 64;
 
 /// The open client ports. At least one is open.
@@ -89,7 +89,8 @@ impl ClientPorts {
                 .spawn_scoped(scope, turn_away);
             // If the thread cannot be started, clients have to wait until the data is loaded.
             let thread = thread.ok().map(|thread| thread.thread().clone());
-            // Use a guard to stop the thread: the scope waits for the thread even if `load` panics.
+            // Stop the helper thread from a drop guard. Otherwise, if `load` panicked, `thread::scope` would wait
+            // forever for that thread to finish.
             let _loaded = Finally(|| {
                 is_loaded.store(true, Ordering::Release);
                 thread.iter().for_each(Thread::unpark);
@@ -107,7 +108,8 @@ impl ClientPorts {
 
 /// If a four-letter word has arrived on a new connection, answers it. Returns `false` if nothing has arrived yet.
 fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
-    // Read more than the four letters, because closing a socket with unread bytes could discard the answer.
+    // Also read any bytes after the four-letter word. Closing a socket that has unread input resets the connection, and
+    // the client could then lose the answer.
     let mut received = [0; 64];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
     let word = match read {

@@ -28,8 +28,8 @@ impl Clock {
     }
 }
 
-/// Waits for `duration`. Returns immediately if the duration is zero, whereas a timer would wait for the next tick of
-/// its millisecond clock.
+/// Sleeps for `duration`. A zero duration returns immediately; passing it to Tokio's timer would wait until the next
+/// millisecond.
 pub(crate) async fn pause(duration: Duration) {
     if !duration.is_zero() {
         tokio::time::sleep(duration).await;

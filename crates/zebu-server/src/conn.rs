@@ -38,25 +38,26 @@ pub(crate) struct Conn {
     pub(crate) wake: Notify,
     /// Number of requests in flight.
     pub(crate) in_flight: AtomicUsize,
-    /// Whether the connection's task is waiting, either for `in_flight` to reach zero or for other connections to free
-    /// up shared capacity.
+    /// Whether the connection's task is waiting, either for all of its own requests to finish (`in_flight` reaches
+    /// zero) or for other connections to bring the server back under a server-wide limit.
     pub(crate) is_paused: AtomicBool,
     /// Whether the connection is paused, either until the client has drained more of its pending replies, or to let
     /// other connections run.
     pub(crate) is_choked: AtomicBool,
-    /// Counts this client's large requests in flight.
+    /// Tracks this client's share of the server-wide limit on large requests in flight.
     pub(crate) large: LargeShare,
     close: AtomicU8,
     /// Whether a write to the socket has failed.
     has_no_output: AtomicBool,
     /// See [`Conn::awaits_session_since`].
     awaits_session_since: AtomicU64,
-    /// See [`Conn::awaits_session_until`]. 0 if the client has not asked for a session.
+    /// The time at which the client will stop waiting for its session, or 0 if it has not requested one. See
+    /// [`Conn::awaits_session_until`].
     awaits_session_until: AtomicU64,
     /// Total bytes written to the socket as of the last periodic check for stalled clients.
     looked_at: AtomicU64,
-    /// Whether the client seemed stalled at the last periodic check: output was pending, but the client had accepted
-    /// almost none of it.
+    /// Whether the last periodic check for stalled clients found that output was pending but the client had read almost
+    /// none of it.
     had_stalled: AtomicBool,
     /// Whether the connection is paused until other connections use less memory for requests or replies.
     pub(crate) awaits_room: AtomicBool,
@@ -64,13 +65,13 @@ pub(crate) struct Conn {
     pub(crate) reserved: AtomicUsize,
     /// Number of bytes received so far for an incomplete request.
     pub(crate) unfinished: AtomicUsize,
-    /// Value of `unfinished` at the last periodic check, used to detect slow senders. `had_paused` records whether the
-    /// client was too slow at that check.
+    /// Value of `unfinished` at the last periodic check for stalled clients. It shows how much of a request has arrived
+    /// since then. `had_paused` records whether that check found the client to be sending too slowly.
     unfinished_before: AtomicUsize,
     had_paused: AtomicBool,
 }
 
-/// How much output a client has accepted since the last periodic check for stalled clients.
+/// A client's progress in reading the server's output since the last periodic check for stalled clients.
 pub(crate) struct Progress {
     /// Number of bytes written to the socket since the last check.
     pub(crate) bytes: u64,
@@ -185,7 +186,7 @@ impl Conn {
         }
     }
 
-    /// Calls `visit` for each node value that an unsent reply references instead of holding its own copy.
+    /// Calls `visit` for each znode value that a queued reply shares by reference instead of copying.
     pub(crate) fn each_shared(&self, visit: impl FnMut(&Value)) {
         if self.outbox.each_shared(visit) {
             self.wake.notify_one();
@@ -234,8 +235,9 @@ impl Conn {
         self.has_no_output.load(Ordering::Acquire)
     }
 
-    /// Measures how much of a large request has arrived since the last periodic check. Returns whether the client has
-    /// stalled: in each of the last two periods, it sent almost nothing.
+    /// Returns whether the client has stalled in the middle of sending a large request. The server calls this
+    /// periodically. A client has stalled if it sent almost nothing during each of the last two intervals between
+    /// calls.
     pub(crate) fn sample_pause(&self) -> bool {
         let bytes = self.unfinished.load(Ordering::Relaxed);
         let before = self.unfinished_before.swap(bytes, Ordering::Relaxed);

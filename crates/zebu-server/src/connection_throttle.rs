@@ -41,8 +41,8 @@ pub(crate) enum Wanted {
 impl ConnectionThrottle {
     pub(crate) fn new(config: &Config, seed: u64) -> Self {
         let bucket = config.tokens.map(|tokens| {
-            // A new session costs as many tokens as its weight. Scale the bucket's capacity by the weight of a global
-            // session, so that enabling weights does not change how many global sessions are admitted.
+            // If weights are enabled, a global session costs `global_session_weight` tokens instead of one. Multiply
+            // the bucket's capacity by that weight, so that the same number of global sessions is admitted.
             let factor = if config.weight_enabled {
                 u64::from(config.global_session_weight)
             } else {
@@ -63,8 +63,8 @@ impl ConnectionThrottle {
         Self(bucket)
     }
 
-    /// Decides whether to admit a handshake and, if so, takes its tokens from the bucket. Returns how many tokens the
-    /// bucket is short of being full, or `None` if the handshake is refused.
+    /// Decides whether to admit a client's connect request and, if so, takes the required tokens from the bucket.
+    /// Returns the bucket's deficit (its capacity minus the tokens in it), or `None` if the request is refused.
     pub(crate) fn admit(&self, wanted: Wanted, now: Millis) -> Option<u64> {
         match &self.0 {
             Some(bucket) => bucket.lock().admit(wanted, now),
@@ -204,7 +204,7 @@ mod tests {
         assert!(is(0.5), "the probability changes only after the configured interval");
         assert!(!admit(22));
         assert!(is(1.0));
-        // The bucket has a token again, but only one handshake in four is admitted on average.
+        // The bucket has been refilled with a token, but the probability of refusing a connection falls only to 75%.
         admit(1001);
         assert!(is(0.75));
         for at in [2002, 3003, 4004, 5005] {

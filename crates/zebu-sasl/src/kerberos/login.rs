@@ -1,4 +1,5 @@
-//! Creates Kerberos logins from JAAS entries, using the same options as the JDK's `Krb5LoginModule`.
+//! Sets up Kerberos clients and services from entries in a JAAS file (Java's login configuration). The entries take the
+//! same options as the JDK's `Krb5LoginModule`.
 
 use std::env;
 use std::path::PathBuf;
@@ -11,7 +12,7 @@ use super::principal::Principal;
 use crate::{Entry, LoginError};
 
 impl Acceptor {
-    /// Creates a Kerberos service from a JAAS entry with `keyTab` and `principal`.
+    /// Creates the server side of Kerberos authentication from a JAAS entry that sets `keyTab` and `principal`.
     pub(crate) fn from_entry(entry: &Entry, settings: &KerberosSettings) -> Result<Self, LoginError> {
         let keytab = path_of(entry.needed("keyTab")?.reveal());
         let principal = entry.needed("principal")?.reveal();

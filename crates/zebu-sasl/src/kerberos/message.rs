@@ -63,8 +63,8 @@ impl EncodeValue for Text {
     }
 }
 
-/// Defines a `SEQUENCE` as in RFC 4120. The number before a field is its context-specific tag, and `Option` fields may
-/// be absent.
+/// Defines a struct for one of the ASN.1 `SEQUENCE` types in RFC 4120. The number before each field is the field's
+/// context-specific ASN.1 tag. `Option` fields may be absent from the encoded message.
 macro_rules! sequence {
     ($(#[$meta:meta])* $name:ident { $($fields:tt)* }) => {
         sequence!(@next [$(#[$meta])* pub(crate) struct $name] {} $($fields)*);
@@ -149,7 +149,7 @@ sequence! {
 }
 
 impl KeyValue {
-    /// Returns the key, or an error that names the unsupported encryption type.
+    /// Converts this value to a usable key. If zebu does not support the encryption type, the error names that type.
     pub(crate) fn key(&self) -> Result<Key, KerberosError> {
         Key::new(self.encryption, self.bytes.as_bytes()).ok_or(KerberosError::UnsupportedEncryption(self.encryption))
     }
@@ -175,7 +175,7 @@ sequence! {
 }
 
 sequence! {
-    /// `TransitedEncoding`: the realms between the client's realm and the server's.
+    /// `TransitedEncoding`: the intermediate realms that took part in authenticating a client from another realm.
     #[derive(Clone, Debug, Sequence)]
     Transited {
         "0" => kind: i32,
@@ -265,7 +265,8 @@ sequence! {
 }
 
 sequence! {
-    /// `EncAPRepPart`, without the optional key that a server may choose.
+    /// `EncAPRepPart`: the encrypted part of the reply in which a server proves its identity. The optional `subkey`
+    /// field is omitted.
     #[derive(Clone, Debug, Sequence)]
     ApRepPart {
         "0" => time: GeneralizedTime,
@@ -361,8 +362,8 @@ sequence! {
 }
 
 sequence! {
-    /// `ETYPE-INFO2-ENTRY`: an encryption type for which the KDC holds one of the client's keys. The salt and
-    /// parameters are only needed for passwords.
+    /// `ETYPE-INFO2-ENTRY`: tells the client that the KDC has a key of this encryption type for it. The salt and
+    /// parameters are needed only to derive the key from a password.
     #[derive(Clone, Debug, Sequence)]
     EncryptionInfo {
         "0" => encryption: i32,
@@ -390,7 +391,7 @@ pub(crate) fn encode<T: EncodeValue + der::Tagged>(number: u32, value: T) -> der
     .to_der()
 }
 
-/// Returns the encoded form of a message that is forwarded unchanged.
+/// Returns the DER encoding of a message without interpreting its contents, so that it can be forwarded unchanged.
 pub(crate) fn raw(message: &Any) -> der::Result<Vec<u8>> {
     message.to_der()
 }

@@ -47,13 +47,13 @@ impl Recording {
         }
     }
 
-    /// Begins an exchange with a freshly created acceptor.
+    /// Starts the server side of an exchange, using a new `Acceptor` that has not seen any tokens.
     fn exchange(&self) -> AcceptorExchange {
         let service = Principal::parse("zookeeper/localhost@EXAMPLE.COM").unwrap();
         Arc::new(Acceptor::new(service, self.keytab.path(), Duration::from_secs(300)).unwrap()).exchange()
     }
 
-    /// Returns the error that results when the first token arrives `seconds` later than in the recording.
+    /// Delivers the client's first token `seconds` later than its recorded time, and returns the server's error.
     fn error_after(&self, seconds: i64) -> KerberosError {
         let shift = Duration::from_secs(seconds.unsigned_abs());
         let now = if seconds < 0 {
@@ -135,7 +135,7 @@ fn changed_token_never_gives_another_name() {
             }
         }
     }
-    // Changes may go unnoticed only in fields that are not signed: versions, options, and the names outside the
+    // A flipped bit may go undetected only in unsigned fields: version numbers, options, and the names outside the
     // ticket's encrypted part.
     assert!(passed < 60 * 8, "{passed} changes passed");
 }

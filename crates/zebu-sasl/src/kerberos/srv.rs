@@ -21,7 +21,8 @@ const NAME_SERVERS_MAX: usize = 3;
 const PORT: u16 = 53;
 /// Timeout for each TCP operation. TCP is used only for replies too large for a datagram.
 const TCP_TIME: Duration = Duration::from_secs(2);
-/// SRV record names for UDP and TCP. TCP-only KDCs have no UDP record.
+/// Prefixes of the DNS names that list KDCs for UDP and for TCP. Both are needed, because a KDC that supports only TCP
+/// has no UDP record.
 const SERVICES: [&str; 2] = ["_kerberos._udp", "_kerberos._tcp"];
 
 /// Returns a realm's KDCs as `host:port`, in the order they should be tried. The list is empty if DNS has no SRV
@@ -86,7 +87,7 @@ fn ask(server: SocketAddr, name: &str) -> io::Result<Vec<String>> {
     }
 }
 
-/// Returns the hosts and ports in a reply, sorted by ascending priority value.
+/// Returns `host:port` for each SRV record in a DNS reply. Records with lower priority numbers come first.
 fn addresses(reply: &Packet<'_>) -> Vec<String> {
     let mut records: Vec<_> = reply
         .answers
@@ -158,7 +159,8 @@ mod tests {
         reply.build_bytes_vec().unwrap()
     }
 
-    /// Starts a name server on the loopback address. With `only_tcp`, its UDP replies contain no records.
+    /// Starts a test DNS server on the loopback address. If `only_tcp` is set, it marks its UDP replies as truncated
+    /// and returns the records only over TCP.
     fn name_server(records: Records, only_tcp: bool) -> SocketAddr {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = tcp.local_addr().unwrap();

@@ -246,7 +246,7 @@ impl TestKdc {
     pub(super) fn start_for_files(self) -> String {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = tcp.local_addr().unwrap();
-        // The same port number may already be in use for UDP. In that case, clients fall back to TCP.
+        // Binding the UDP socket fails if another socket already uses this port number. Clients then fall back to TCP.
         if let Ok(udp) = UdpSocket::bind(address) {
             let kdc = Arc::new(self.clone());
             thread::spawn(move || {

@@ -72,8 +72,8 @@ fn principal(reader: &mut Reader<'_>) -> Option<Principal> {
     })
 }
 
-/// Reads one credential. Returns `Some(None)` if zebu cannot use the entry, for example because it is a setting that
-/// MIT's library stored as a credential.
+/// Reads one credential from a ticket cache. Returns `Some(None)` if zebu cannot use the entry. For example, MIT's
+/// library stores its own settings in the cache as fake credentials.
 fn credential(reader: &mut Reader<'_>, is_newest: bool) -> Option<Option<Credential>> {
     let client = principal(reader)?;
     let server = principal(reader)?;

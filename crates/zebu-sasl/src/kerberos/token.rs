@@ -15,14 +15,14 @@ const INITIAL: Tag = Tag::Application {
     number: TagNumber(0),
 };
 
-/// An initial token's message type, sent as two bytes before the message.
+/// The type of Kerberos message in a GSS-API handshake token. It is sent as two bytes before the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Content {
     ApReq = 0x0100,
     ApRep = 0x0200,
 }
 
-/// Creates an initial token from the mechanism identifier, the message type, and `message`.
+/// Creates a GSS-API handshake token that contains the Kerberos mechanism identifier, the message type, and `message`.
 pub(crate) fn frame(content: Content, message: &[u8]) -> Result<Vec<u8>, KerberosError> {
     let mut inner = MECHANISM.to_der()?;
     inner.extend_from_slice(&(content as u16).to_be_bytes());
@@ -56,7 +56,8 @@ pub(crate) enum Side {
 }
 
 impl Side {
-    /// Returns the key usage number for this side's wrap tokens, whether they are encrypted or only signed.
+    /// Returns the Kerberos key usage number for the wrap tokens (protected messages) that this side sends. The number
+    /// is the same for encrypted tokens and for tokens that are only signed.
     const fn usage(self) -> u32 {
         match self {
             Self::Initiator => usage::INITIATOR_SEAL,
@@ -64,7 +65,7 @@ impl Side {
         }
     }
 
-    /// Returns the `SentByAcceptor` flag if this side is the acceptor.
+    /// Returns the `SentByAcceptor` flag for the acceptor (the server), or 0 for the initiator (the client).
     const fn flag(self) -> u8 {
         match self {
             Self::Initiator => 0,
@@ -78,7 +79,8 @@ const SEALED: u8 = 2;
 const ACCEPTOR_KEY: u8 = 4;
 const HEADER_BYTES: usize = 16;
 
-/// Returns a wrap token header: kind, flags, filler byte, checksum length, rotation, and sequence number.
+/// Builds the header of a wrap token (a protected message). Its fields are the token type, flags, a filler byte, the
+/// checksum length, the number of bytes by which the body is rotated, and the sequence number.
 fn header(flags: u8, checksum_bytes: u16, sequence: u64) -> [u8; HEADER_BYTES] {
     let mut header = [0; HEADER_BYTES];
     header[..4].copy_from_slice(&[5, 4, flags, 0xff]);
@@ -89,7 +91,8 @@ fn header(flags: u8, checksum_bytes: u16, sequence: u64) -> [u8; HEADER_BYTES] {
 
 /// Signs `message` for the peer, without encrypting it.
 pub(crate) fn wrap(key: &Key, from: Side, sequence: u64, message: &[u8]) -> Vec<u8> {
-    // The checksum covers the header with checksum length and rotation set to zero.
+    // The checksum covers the message and a copy of the header in which the checksum length and rotation count are
+    // zero.
     let tag = key.checksum(from.usage(), &[message, &header(from.flag(), 0, sequence)]);
     let length = u16::try_from(tag.len()).unwrap_or_default();
     [&header(from.flag(), length, sequence), message, &tag].concat()

@@ -18,8 +18,8 @@ pub(super) fn check(encoded: &[u8], client: &str, server: &str) -> Result<(), Ke
     let text = std::str::from_utf8(encoded).map_err(|_| refused("?"))?;
     let mut previous = String::new();
     for field in text.split(',') {
-        // An empty field stands for all realms between its two neighbours. If both neighbours are on the allowed path,
-        // the realms between them are too.
+        // An empty field stands for all realms between the previous and the next entry. It needs no check: if those two
+        // entries are allowed, so is every realm between them.
         if field.is_empty() {
             continue;
         }
@@ -45,7 +45,8 @@ fn expand(field: &str, previous: &str) -> Option<String> {
     })
 }
 
-/// Returns whether `realm` is `client`, `server`, or one of their ancestors up to the first common ancestor.
+/// Returns whether `realm` lies on the path from the `client` realm up to the nearest common ancestor and down to the
+/// `server` realm. Both ends count as part of the path.
 fn is_between(realm: &str, client: &str, server: &str) -> bool {
     let is_above = |below: &str| below == realm || below.strip_suffix(realm).is_some_and(|rest| rest.ends_with('.'));
     let common = ancestors(client).find(|ancestor| ancestors(server).any(|other| other == *ancestor));
@@ -53,7 +54,7 @@ fn is_between(realm: &str, client: &str, server: &str) -> bool {
     (is_above(client) || is_above(server)) && common.is_some_and(|common| realm.len() >= common.len())
 }
 
-/// Returns the realm itself and all realms above it.
+/// Returns `realm` followed by its ancestors, for example `A.EXAMPLE.COM`, `EXAMPLE.COM` and `COM`.
 fn ancestors(realm: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(realm), |realm| realm.split_once('.').map(|(_, above)| above))
 }

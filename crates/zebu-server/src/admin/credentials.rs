@@ -25,7 +25,8 @@ pub(super) enum Refusal {
     Invalid,
 }
 
-/// Returns whether a request contains a user name and password. A cross-site web page would not know these credentials.
+/// Returns whether a request contains a user name and password. If so, it was not forged by a web page on another site,
+/// which would not know them.
 pub(super) fn has_password(headers: &HeaderMap) -> bool {
     let field = headers.get(header::AUTHORIZATION);
     field.is_some_and(|field| field.as_bytes().starts_with(b"digest "))

@@ -16,8 +16,8 @@ use crate::words::host_name;
 pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
     match text("sec-fetch-site") {
-        // The page was served by this server, or the user typed in the address. Do not compare the origin with `Host`
-        // in this case, because a proxy may have rewritten `Host`.
+        // The request comes from a page on this server, or the user typed the URL into the browser. Skip the comparison
+        // of the `Origin` and `Host` headers below, because a proxy may have rewritten `Host`.
         Some("same-origin" | "none") => return false,
         Some(_) => return true,
         // An old browser or a non-browser client.

@@ -12,10 +12,11 @@ use super::PLAIN;
 use crate::activity::{self, Activity};
 use crate::shared::{ServerRole, Shared};
 
-/// Time after which a write to the transaction log counts as stuck.
+/// A write to the transaction log is considered stuck if it takes longer than this, in milliseconds.
 const STUCK_MS: u64 = 5000;
 
-/// Answers `/livez`: the server is alive if the process responds and its node thread is still running.
+/// Answers `/livez`. The server is alive if the process responds and the node thread, which processes all writes, is
+/// still running.
 pub(super) fn live(server: Option<&Arc<Shared>>) -> Response {
     let has_ended = server.is_some_and(|shared| shared.has_node_ended());
     report("live", has_ended.then(|| "the server has ended".to_owned()))
@@ -66,14 +67,14 @@ pub(super) fn reasons(shared: &Shared) -> Vec<String> {
     reasons
 }
 
-/// Returns whether this leader and its learners form a quorum. Always returns `true` if an oracle (`oraclePath`) is
-/// configured, because an oracle lets one server of a two-server ensemble lead alone.
+/// Returns whether this leader and its followers form a quorum. Always returns `true` if `oraclePath` is set, because
+/// that setting lets one server of a two-server ensemble lead alone.
 fn has_quorum(shared: &Shared) -> bool {
     shared.config.ensemble.oracle_path.is_some() || shared.leader_stats.has_quorum.load(Ordering::Relaxed)
 }
 
-/// Returns status 200 if there are no `reasons`, otherwise status 503 with the reasons why the server is not in
-/// `state`.
+/// Builds the response to a health probe. `reasons` lists why the server is not in `state`, such as "live". The HTTP
+/// status is 200 if the list is empty; otherwise it is 503, and the body contains the reasons.
 fn report(state: &str, reasons: impl IntoIterator<Item = String>) -> Response {
     answer(state, reasons, None)
 }

@@ -59,7 +59,7 @@ struct Admin {
     restores: RateLimit,
     /// Allows one restore at a time.
     restoring: Arc<Semaphore>,
-    /// Number of plain-text connections to a port that also accepts TLS.
+    /// Counts the plain-text connections to the admin port when the port accepts both TLS and plain text.
     plain: Arc<Counter>,
     /// The server; set once its data has been loaded.
     server: OnceLock<Arc<Shared>>,
@@ -138,8 +138,8 @@ fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     })
 }
 
-/// Returns the numbers of this server's other ports. The admin port is opened before them, so it must not take one of
-/// these numbers.
+/// Returns the port numbers that this server needs for clients, metrics and other servers. The admin port is opened
+/// first, so it must not occupy one of them.
 fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     let metrics = [config.metrics.http, config.metrics.https].into_iter();
     let metrics = metrics.filter(|_| config.metrics.is_enabled);
@@ -166,8 +166,8 @@ fn without_secrets(text: &str) -> String {
         // A commented-out line may contain a secret too.
         let start = line.trim_start_matches([' ', '\t', '\u{c}', '#', '!']);
         let key = start.split(['=', ':', ' ', '\t', '\u{c}']).next().unwrap_or_default();
-        // Also hide the value if the key contains a backslash, because escape sequences can disguise the name of a
-        // secret setting.
+        // Also hide the value if the key contains a backslash. With escape sequences, the key of a secret setting can
+        // be spelled in a way that `is_secret` does not recognize.
         let is_secret = is_secret(key) || key.contains('\\');
         match (hides_next, is_secret) {
             (true, _) => {}
@@ -265,7 +265,8 @@ impl Admin {
         }
     }
 
-    /// Answers a console request. Other sites may link to the console, but must not access its data.
+    /// Answers a request for the web console. Other websites may link to the console's pages, but must not access its
+    /// data endpoints.
     async fn show_console(&self, request: Request) -> Response {
         let is_data = request.path.starts_with("/console/data/");
         let headers = &request.headers;
@@ -331,7 +332,8 @@ mod tests {
         assert_eq!(without_secrets(text), shown);
     }
 
-    /// The server remembers which errors it has logged, so the test can check that this error is among them.
+    /// Checks that a failed TLS handshake is logged by looking it up in the server's record of errors that it has
+    /// already logged.
     #[test]
     fn failed_handshake_is_logged_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();

@@ -82,8 +82,8 @@ impl AuditFile {
     }
 
     fn roll(&self) -> io::Result<File> {
-        // Delete the oldest file instead of renaming over it. Renaming over a file makes ext4 flush the renamed file
-        // immediately, which delays the transaction log.
+        // Delete the oldest file instead of renaming another file over it. When a rename replaces a file, ext4
+        // immediately flushes the renamed file to disk, which would delay writes to the transaction log.
         match std::fs::remove_file(self.old(OLD_FILES_MAX)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}

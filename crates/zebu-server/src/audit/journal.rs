@@ -16,13 +16,14 @@ use super::lines::ServerEvent;
 use crate::clock;
 use crate::config::Audit;
 
-/// Queue capacity in bytes. When the queue is full, the node thread waits for the audit thread. However, the audit
-/// thread needs only a tenth as much time per request as the node thread, and never waits for a disk.
+/// Queue capacity in bytes. If the queue is full, the node thread (which processes all writes) blocks until the audit
+/// thread catches up. This is unlikely, because the audit thread handles a request ten times as fast and never waits
+/// for a disk.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// How long the audit thread sleeps after draining the queue, unless many new entries arrive. This keeps wakeups rare
 /// without delaying the audit log much.
 const PAUSE: Duration = Duration::from_millis(20);
-/// The audit thread is woken early from its pause once this many bytes of new entries are queued.
+/// If this many bytes of entries are queued while the audit thread sleeps for `PAUSE`, the thread is woken early.
 const PAUSE_BYTES_MAX: usize = 1 << 20;
 
 /// Collects entries on the node thread.
@@ -36,8 +37,8 @@ pub(crate) struct Journal {
 pub(super) struct Entries {
     /// Timestamp shown in the audit log for these entries.
     pub(super) at: WallMillis,
-    /// Batches of client requests, each with its position in `events`: the number of events that occurred before the
-    /// node handled the batch.
+    /// Batches of client requests. Each batch is paired with the length that `events` had when the batch was handled,
+    /// so that requests and events can be replayed in their original order.
     pub(super) requests: Vec<(usize, ClientRequests)>,
     pub(super) events: Vec<Event>,
     changes: Vec<Change>,
@@ -50,12 +51,13 @@ pub(super) struct Entries {
 pub(super) struct Event {
     pub(super) session: SessionId,
     pub(super) kind: Kind,
-    /// End of this event's range in `Entries::changes`.
+    /// Index in `Entries::changes` just past the last change that belongs to this event.
     changes_end: usize,
 }
 
 pub(super) enum Kind {
-    /// A transaction was applied. Its changes are listed only if they cannot be derived from the request.
+    /// A transaction was applied. The nodes that it changed are recorded only if they cannot be determined from the
+    /// client's request.
     Applied(Applied),
     /// A request was refused without a transaction.
     Refused(Xid),
@@ -93,7 +95,7 @@ impl Journal {
         }
     }
 
-    /// Adds requests that the node has just handled.
+    /// Records a batch of client requests that the server has just handled.
     pub(crate) fn asked(&mut self, requests: ClientRequests) {
         self.entries.request_bytes += requests.frames.len();
         self.entries.requests.push((self.entries.events.len(), requests));
@@ -131,7 +133,8 @@ impl Journal {
         self.entries.add_event(session, Kind::EphemeralDeleted);
     }
 
-    /// Forgets all requests in flight, because this server has lost its leader.
+    /// Tells the audit thread to discard all requests in flight. Called when this server loses its leader, because the
+    /// outcome of those requests is then unknown.
     pub(crate) fn forget(&mut self) {
         self.entries.add_event(SessionId::NONE, Kind::Forgotten);
     }
@@ -164,7 +167,7 @@ impl Entries {
         self.changes.push(Change { op, path_end });
     }
 
-    /// Returns the operation and path of each change in the event at index `at`.
+    /// Returns the operation and path for each node that was changed by `events[at]`.
     pub(super) fn changes_of(&self, at: usize) -> impl Iterator<Item = (OpCode, &[u8])> {
         let start = at.checked_sub(1).map_or(0, |before| self.events[before].changes_end);
         (start..self.events[at].changes_end).map(|at| {

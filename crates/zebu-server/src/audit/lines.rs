@@ -16,7 +16,8 @@ use zebu_tree::access;
 use super::time::TimeText;
 use crate::account;
 
-/// The text between the time and the first field.
+/// The text between the timestamp and the first field of an audit line: the log level and the name of Java's audit
+/// logger.
 pub(super) const INFO: &str = " INFO o.a.z.a.Slf4jAuditLogger: ";
 /// Like [`INFO`], but for a failed change.
 pub(super) const ERROR: &str = " ERROR o.a.z.a.Slf4jAuditLogger: ";
@@ -39,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The client's last successful operation. `success` caches the log line for this operation from the log level up
-    /// to the path, because clients often repeat an operation.
+    /// The name of the client's last successful operation. Clients often repeat an operation, so `success` caches the
+    /// part of its log line that starts at the log level and ends before the node's path.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -76,7 +77,8 @@ impl Lines {
         self.time.set(at);
     }
 
-    /// Adds a line for a successful change by a client. `target` is the output of [`Target::write`].
+    /// Adds an audit line for a successful change by a client. `target` is the text that describes the changed node, as
+    /// produced by [`Target::write`].
     pub(super) fn success(&mut self, client: &mut Client, operation: &'static str, target: &[u8]) {
         self.text.extend_from_slice(self.time.text());
         self.text.extend_from_slice(client.success(operation));
@@ -156,7 +158,8 @@ impl Client {
         }
     }
 
-    /// Returns the line for a successful operation, from the log level up to the path.
+    /// Returns the part of a successful operation's log line that starts at the log level and ends before the node's
+    /// path. The result is cached.
     fn success(&mut self, operation: &'static str) -> &[u8] {
         if self.operation != operation {
             self.operation = operation;
@@ -249,7 +252,7 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
     }
     for c in String::from_utf8_lossy(value).chars() {
         if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
-            // These code points all fit in four hex digits.
+            // Four hex digits are enough for every character that is escaped here.
             let digit = |shift: u32| b"0123456789abcdef"[((u32::from(c) >> shift) & 0xf) as usize];
             out.extend_from_slice(&[b'\\', b'u', digit(12), digit(8), digit(4), digit(0)]);
         } else {
@@ -263,8 +266,9 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
 fn is_printable_ascii(value: &[u8]) -> bool {
     const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // If a byte is non-ASCII, 0x7f, or below 0x20 (space), its high bit is set in at least one of the three ORed terms.
-    // Only such bytes cause a carry or borrow into the next byte, so printable text is never flagged.
+    // Test eight bytes at once. A byte's high bit is set in `word` if the byte is non-ASCII, after adding 1 if it is
+    // 0x7f, and after subtracting 0x20 if it is below 0x20. Printable bytes never cause a carry or borrow into the next
+    // byte, so there are no false positives.
     let wrong_bits = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         word | word.wrapping_add(ONES) | word.wrapping_sub(ONES * u64::from(b' '))

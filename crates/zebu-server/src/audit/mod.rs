@@ -69,8 +69,8 @@ impl Drop for AuditThreads {
     }
 }
 
-/// The audit thread's end of the journal's queue. Dropping it closes the queue, so that the node thread does not wait
-/// forever if the audit thread panics.
+/// The receiving end of the queue that feeds the audit thread. Dropping it closes the queue. Otherwise, if the audit
+/// thread panicked, the thread that adds entries would wait forever for free space.
 struct Receiver(Arc<AuditLog>);
 
 impl Drop for Receiver {

@@ -38,8 +38,8 @@ impl Output {
         }
     }
 
-    /// Writes complete lines, and logs how many lines are missing. `lost` is the number of lines that did not fit into
-    /// the queue.
+    /// Writes the audit lines in `text`, and reports any lost lines in the server's log. `lost` is the number of lines
+    /// that were dropped earlier because the queue was full.
     pub(super) fn write(&mut self, mut text: &[u8], lost: u64, is_last: bool) {
         while !text.is_empty() {
             let piece;
@@ -66,7 +66,8 @@ impl Output {
     }
 }
 
-/// Returns the length of the next batch of lines to write: at least `TEXT_BYTES`, unless the text is shorter.
+/// Returns how many bytes of `text` to write in one call: the first `TEXT_BYTES`, extended to the end of a line. If
+/// `text` is shorter, returns its whole length.
 fn first_lines(text: &[u8]) -> usize {
     let mut rest = text.iter().skip(TEXT_BYTES);
     rest.position(|byte| *byte == b'\n')

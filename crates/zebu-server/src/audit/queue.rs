@@ -25,9 +25,10 @@ struct Waiting {
     is_over: bool,
 }
 
-/// State of the queue at the moment its lines were taken.
+/// The state of the queue at the time `take` removed all lines from it.
 pub(super) struct Taken {
-    /// Number of lines that were dropped because the queue was full. They would have come after the lines just taken.
+    /// Number of lines that were dropped because the queue was full. The dropped lines are newer than the lines that
+    /// `take` returned.
     pub(super) lost: u64,
     /// Whether the queue is closed, meaning that no more lines will arrive.
     pub(super) is_last: bool,

@@ -15,13 +15,14 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// How long a session is remembered after its last write, in milliseconds. Forgetting a session also discards requests
-/// that never became a transaction because the connection closed too early.
+/// How long the recorder keeps a session's state after the session's last write, in milliseconds. Dropping the state
+/// also frees requests that never became transactions because their connection closed first.
 const KEPT_MS: u64 = 10 * 60 * 1000;
-/// If there are more sessions than this, a session is forgotten as soon as it has no requests in flight.
+/// If the recorder is tracking more sessions than this, it drops a session's state as soon as the session has no
+/// requests in flight.
 const KEPT_SESSIONS_MAX: usize = 10_000;
-/// Formatted lines are handed to the writer once they total this many bytes, even if more entries remain to be
-/// processed.
+/// Once this many bytes of audit lines have been formatted, they are passed to the thread that writes them, without
+/// waiting for the rest of the batch.
 const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// Records the changes made by this server's clients.
@@ -115,7 +116,8 @@ impl Recorder {
         }
     }
 
-    /// Removes a session's first request that matches `is_it`, and calls `write` to add the lines for that request.
+    /// Removes the oldest pending request of session `id` for which `is_it` returns `true`. Calls `write` to produce
+    /// the audit lines for that request.
     fn finish(
         &mut self,
         id: SessionId,
@@ -155,7 +157,8 @@ fn write_success<'a>(
     }
 }
 
-/// Adds a line for a change. Skips check operations in a multi, as Java ZooKeeper does.
+/// Adds an audit line for a successful change to the node at `path`. As in Java ZooKeeper, `check` operations in a
+/// multi request are not logged.
 fn write_change(lines: &mut Lines, client: &mut Client, op: OpCode, path: &[u8], mode: Option<CreateMode>) {
     if let Some(operation) = operation(op) {
         let mut target = Vec::new();
@@ -208,7 +211,7 @@ mod tests {
     /// A client's request: its xid, operation and record.
     type Sent = (i32, OpCode, Vec<u8>);
 
-    /// A recorder, and the journal that supplies its entries.
+    /// Test fixture: a `Recorder`, and the `Journal` that feeds it requests and transactions.
     struct Bench {
         journal: Journal,
         recorder: Recorder,
@@ -292,7 +295,7 @@ mod tests {
         Txn::Delete { path: path.into() }
     }
 
-    /// Applies the transaction for a refused request.
+    /// Applies an error transaction, which records that the request with this `xid` was refused.
     fn refuse(bench: &mut Bench, xid: i32) {
         let err = ErrorCode::NoNode.code();
         apply_as(bench, xid, OpCode::Error, Txn::Error { err }, &Outcome::Error(err));
@@ -466,7 +469,7 @@ mod tests {
         apply(&mut bench, 0, deleted("/a"));
         apply_as(&mut bench, 2, OpCode::SetAcl, deleted("/a"), &Outcome::Done);
         assert!(lines(&mut bench).is_empty());
-        // Once request 3 has a result, request 2 will never be answered.
+        // Requests are answered in order, so the result for request 3 makes the recorder discard request 2.
         apply(&mut bench, 3, deleted("/b"));
         refuse(&mut bench, 2);
         assert_eq!(

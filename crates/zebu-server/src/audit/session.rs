@@ -10,7 +10,7 @@ use zebu_proto::{CreateMode, Id, OpCode, RequestedAcl, SessionId, Xid};
 
 use super::lines::{Client, Target};
 
-/// Maximum capacity that `Session::requests` and `Session::targets` keep while the session has no requests in flight.
+/// Limits on the memory that an idle session keeps allocated in `Session::requests` and `Session::targets`.
 const KEPT_REQUESTS_MAX: usize = 256;
 const KEPT_TARGET_BYTES_MAX: usize = 16 << 10;
 
@@ -20,12 +20,14 @@ pub(super) struct Session {
     /// The client's identities as of its most recent request.
     ids: Arc<[Id]>,
     requests: VecDeque<Asked>,
-    /// For each request, the part of its audit log line that names the node.
+    /// Preformatted audit log text for each pending request, stored back to back. Each piece of text describes the node
+    /// that the request changes.
     targets: Vec<u8>,
-    /// The range in `targets` of the request most recently removed from `requests`. The bytes before this range are no
+    /// The bytes in `targets` that belong to the most recently finished request. All bytes before this range are no
     /// longer needed.
     target: Range<usize>,
-    /// The client, with the identities it had when it sent the request most recently removed from `requests`.
+    /// The client as it appears in the audit log, with the identities it had when it sent the most recently finished
+    /// request.
     client: Client,
 }
 
@@ -52,8 +54,8 @@ struct More {
 }
 
 impl Asked {
-    /// Returns whether the request contains the final path of the node that it changes. The path of a sequential node,
-    /// for example, is not known until the node has been created.
+    /// Returns whether the request contains the exact path of the node that it changes. This is not the case for a
+    /// sequential node, for example, because the server appends a number to the requested path.
     pub(super) fn has_final_path(&self) -> bool {
         self.has_path && !self.mode.is_some_and(CreateMode::is_sequential)
     }
@@ -107,9 +109,9 @@ impl Session {
         });
     }
 
-    /// Removes the first request that matches `is_it`. Calls `write` with the client (with its identities at the time
-    /// of the request), the request, and the part of the audit log line that names the node. Earlier requests are
-    /// removed too, because they will never be answered.
+    /// Removes the oldest pending request for which `is_it` returns `true`, along with all older requests, which will
+    /// never be answered. Then calls `write` with three arguments: the client's identities at the time of the request,
+    /// the request itself, and the audit log text that describes the request's node.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {

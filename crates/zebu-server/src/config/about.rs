@@ -9,7 +9,8 @@ use super::value::Set;
 struct About {
     name: &'static str,
     meaning: &'static str,
-    /// Unit of the key's values, unless the key's parser already implies one.
+    /// Unit of the key's value, such as milliseconds. Needed only if the value's type in the key table does not imply a
+    /// unit.
     unit: &'static str,
 }
 

@@ -19,8 +19,9 @@ pub struct Admin {
     pub force_https: bool,
     /// Whether clients that use TLS must present a certificate (`admin.needClientAuth`).
     pub need_client_auth: bool,
-    /// Minimum time between restores (in milliseconds) and between snapshots (in microseconds), from
-    /// `admin.rateLimiterIntervalInMS`. The mismatched units come from Java ZooKeeper.
+    /// Rate limit for the `restore` and `snapshot` commands (`admin.rateLimiterIntervalInMS`): the minimum time between
+    /// two uses of a command. As in Java ZooKeeper, the value is read as milliseconds for `restore`, but as
+    /// microseconds for `snapshot`.
     pub rate_limit_interval: u32,
     /// Whether clients can request snapshots (`admin.snapshot.enabled`).
     pub snapshot_enabled: bool,

@@ -1,4 +1,5 @@
-//! Parses values by the same rules as the Java classes that read them, and stores them in the draft.
+//! Parses setting values by the same rules as Java ZooKeeper, and stores them in the configuration being built
+//! (`Draft`).
 
 use std::num::{NonZeroU32, NonZeroU64};
 
@@ -9,8 +10,8 @@ use super::settings::Setting;
 use super::value::{Set, decimal};
 
 impl Set {
-    /// Parses the value of `setting` and stores it in the draft. Returns the value that the server uses, as a string.
-    /// If the value is invalid and the default is used, returns `None`.
+    /// Parses the value of `setting` and stores it in `draft`, the configuration being built. Returns the effective
+    /// value as a string, or `None` if the value is invalid and the default is used instead.
     ///
     /// Java ZooKeeper reads settings in two ways. `QuorumPeerConfig` parses a few keys itself, and refuses to start if
     /// their value is invalid. All other settings are system properties. If such a property has an invalid value, Java
@@ -164,8 +165,8 @@ impl Draft {
         ));
     }
 
-    /// Adds a notice that the configured value is not recognized and is treated as `used`. The setting's only other
-    /// value is `word`, which must be spelled exactly.
+    /// Adds a notice for a setting that allows only two values, `word` and `used`, but was given something else.
+    /// Anything other than the exact text of `word` is treated as `used`.
     pub(super) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,

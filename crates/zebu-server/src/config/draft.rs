@@ -41,8 +41,8 @@ pub(super) struct Draft {
     pub(super) fips_mode: Option<bool>,
     /// Line number of each key in the dynamic configuration file.
     pub(super) dynamic_lines: BTreeMap<String, u32>,
-    /// File in the data directory that holds the member list saved after a membership change; `None` if no such list is
-    /// in use.
+    /// Path of the `.dynamic.kept` file in the data directory, if the member list was loaded from it. The server saves
+    /// the list there after a membership change if it cannot write next to `zoo.cfg`.
     pub(super) kept_list: Option<PathBuf>,
     pub(super) observing: ObservingDraft,
     /// Unknown items in the list of allowed four-letter commands.

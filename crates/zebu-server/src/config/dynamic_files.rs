@@ -36,7 +36,8 @@ use super::replace::{beside, remove, replace};
 use super::server::Config;
 use super::text::{Text, editable};
 
-/// Key in the `.kept` file. Its value is a copy of the `zoo.cfg` member list that the saved list supersedes.
+/// Name of an entry in the `.dynamic.kept` file. The entry holds a copy of the member list from `zoo.cfg`, so that the
+/// server can detect later edits to that list.
 pub(super) const REPLACED: &str = "replaced";
 
 /// Returns a path in the data directory: the configuration file's name with `suffix` appended.
@@ -70,8 +71,8 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
             result => result?,
         }
     }
-    // Rewrite the proposed list even if it was just read from the same file. The previous process may have died before
-    // syncing the file, and all transactions logged from now on depend on the list.
+    // Write the proposed member list again, even if it was just read from the same file. The previous server process
+    // may have died before syncing that file to disk, and all transactions logged from now on depend on the list.
     match &ensemble.last_seen {
         Some(last_seen) => write_next(config_file, &config.data_dir, last_seen),
         None => Ok(()),
@@ -111,7 +112,8 @@ pub(crate) fn remove_next(config_file: &Path, data_dir: &Path) -> io::Result<()>
     next(config_file, data_dir).iter().try_for_each(|next| remove(next))
 }
 
-/// Saves the committed member list to a file and adds that file's path to `zoo.cfg`.
+/// Saves the committed member list to a file next to `zoo.cfg`, and adds that file's path to `zoo.cfg`. If the server
+/// cannot write there, saves the list in the data directory instead.
 ///
 /// # Errors
 /// If a file cannot be read or written.
@@ -136,8 +138,8 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the `zoo.cfg` member list that the list saved in `kept` supersedes, as recorded in that file. Returns `None`
-/// if the saved list's version is not `version`.
+/// The file `kept` holds a member list saved after a membership change, plus a copy of the list that was in `zoo.cfg`
+/// at the time. Returns that copy, or `None` if the saved list's version is not `version`.
 ///
 /// An operator may edit the list in `zoo.cfg` while the ensemble is running. A restarted member then receives the old
 /// list from its peers, with the same version. The old list must not supersede the edit, which takes effect once no
@@ -207,8 +209,8 @@ impl Moved<'_> {
     fn edit(&self, bytes: &[u8]) -> Result<Vec<u8>, BadEscape> {
         let pairs = properties::parse(&Text::decode(bytes.to_vec()).whole())?;
         let listed_in = last(&pairs, "dynamicConfigFile").map(Path::new);
-        // After the first membership change, `zoo.cfg` already contains the TLS client address. Do not overwrite it,
-        // because an operator may have edited it in preparation for a restart.
+        // The first membership change writes the TLS client address to `zoo.cfg`. Later changes must not overwrite it,
+        // because an operator may have edited the address in preparation for a restart.
         let secure_client = self.secure_client.filter(|_| listed_in == self.listed_in);
         let is_moved = |key: &str| match key {
             "clientPort" | "clientPortAddress" => self.has_client_port,
@@ -260,8 +262,8 @@ mod tests {
             fs::write(self.file(), text).unwrap();
         }
 
-        /// Loads `zoo.cfg`, even if it requires TLS files that do not exist. Also returns the notices about a moved
-        /// client port.
+        /// Loads `zoo.cfg`, even if it requires TLS files that do not exist. Returns the configuration, and any notices
+        /// saying that a membership change has changed the client port.
         fn load(&self) -> (Config, Vec<String>) {
             let (draft, _) = reading::read(Some(&self.file()), &SystemProperties::default()).unwrap();
             let is_special = |notice: &&Notice| matches!(notice.kind, NoticeKind::ClientPortMoved { .. });
@@ -331,7 +333,7 @@ mod tests {
         let (config, kept) = load(old);
         assert_eq!((&config.ensemble.membership, kept), (&committed, 1));
         assert_eq!(config.ensemble.last_seen, Some(proposed));
-        // After another membership change, the new list replaces the list in the existing file.
+        // A second membership change overwrites the member list saved in the data directory.
         write_committed(
             read_only,
             &config,
@@ -481,7 +483,8 @@ mod tests {
         }
     }
 
-    /// The members go through a rolling restart with an edited list, and receive the old list from each other.
+    /// An operator edits the member list in `zoo.cfg` and restarts the servers one by one. Each restarted server
+    /// receives the old list from the others, which must not undo the edit.
     #[test]
     fn edited_list_in_a_read_only_file_takes_effect_after_a_rolling_restart() {
         let home = Home::new();
@@ -508,11 +511,11 @@ mod tests {
         }
         assert_eq!(version(start(old)), 0x1a, "the edit was taken back");
 
-        // A later membership change replaces the edited list.
+        // A membership change made after the edit takes precedence over the edited list in `zoo.cfg`.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // Edit `zoo.cfg` to match the list the members are using. The two lists are now equal, so the saved list stays
-        // in effect.
+        // Edit `zoo.cfg` so that it lists the same members as the list saved in the data directory. The saved list then
+        // stays in effect, along with its version.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

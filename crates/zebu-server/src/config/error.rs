@@ -68,8 +68,8 @@ pub enum ConfigError {
         /// Why the key is required.
         why: &'static str,
     },
-    /// Java ZooKeeper decodes this directory name differently and would use another directory. Both directories contain
-    /// data, so the choice is ambiguous.
+    /// zebu and Java ZooKeeper decode a directory name in the configuration file differently, so the name could mean
+    /// either of two directories. Both contain data, so zebu cannot tell which one to use.
     #[error(
         "{place}: {key} can mean {} or, as Java ZooKeeper reads it, {}, and both contain data; move away the one \
          that the server has not used until now",

@@ -30,7 +30,8 @@ pub struct Explanation {
     pub notices: Vec<Notice>,
     /// One sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
     pub defaults_of_java: Vec<String>,
-    /// Why a server would fail to start: every invalid value or, if all values are valid, the first other error.
+    /// The errors that would prevent a server from starting. There is one error for each invalid value. If all values
+    /// are valid, the list holds only the first error found by the remaining checks.
     pub errors: Vec<ConfigError>,
     /// The configuration, if there are no errors.
     pub config: Option<Config>,
@@ -139,8 +140,8 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
         Some(_) if !has_effect => SettingState::Overridden,
         // The membership has changed since `zoo.cfg` was written, so the server uses its saved member list.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
-        // An unsupported setting counts as in force if zebu already behaves as the value specifies. Any other value
-        // gets a notice later, which changes the state to `Ignored`.
+        // A setting that zebu does not support starts out as `InForce`, which is correct if its value matches what zebu
+        // does anyway. For any other value, a notice is attached later and changes the state to `Ignored`.
         Some(Meaning::Used(_) | Meaning::Membership | Meaning::NotYet { .. }) => SettingState::InForce,
         Some(Meaning::Nothing { .. } | Meaning::DeadSpelling(_)) | None => SettingState::Ignored,
     };
@@ -190,8 +191,8 @@ fn meaning(row: &Key, spelled: &str) -> Option<String> {
     })
 }
 
-/// Returns the value of a `server.N` line in the format that servers exchange. Appends `, this server` if the line is
-/// this server's own.
+/// Returns the value of a `server.N` line, formatted as in the member lists that servers send to each other. Appends `,
+/// this server` if `N` is this server's id.
 fn member(draft: &Draft, key: &str) -> Option<String> {
     let sid = Sid(key.strip_prefix("server.")?.parse().ok()?);
     let member = draft.config.ensemble.membership.members.get(&sid)?;
@@ -300,8 +301,8 @@ fn refuse(settings: &mut [ExplainedSetting], errors: &[ConfigError]) {
     }
 }
 
-/// Finds the setting that a notice or error refers to. `key` is the key as written, or its name in the key table. If
-/// `place` sets the key more than once, returns the last occurrence, since that one takes effect.
+/// Finds the setting that a notice or error refers to. `key` is either the user's spelling of the key or its standard
+/// name. If the key is set more than once at `place`, returns the last occurrence, since that one takes effect.
 fn find<'s>(settings: &'s mut [ExplainedSetting], place: &Place, key: &str) -> Option<&'s mut ExplainedSetting> {
     let written = one_line(key);
     let name = row_of(key).map(|row| row.name);

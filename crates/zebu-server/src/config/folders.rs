@@ -15,7 +15,8 @@ use super::text::TextFile;
 /// Subdirectory of a data directory that contains the snapshots and logs.
 const DATA: &str = "version-2";
 
-/// Returns the directory that a setting specifies. `file` is the configuration file, if the setting came from there.
+/// Returns the data or log directory that `setting` names. `file` is the configuration file, if the setting was read
+/// from it.
 pub(super) fn find(
     setting: &Setting,
     file: Option<&TextFile>,
@@ -99,9 +100,10 @@ fn loses_backslashes(written: &str) -> bool {
     false
 }
 
-/// Returns the directory a Java server would have used instead of `path`, if it exists and contains data. `on_java` is
-/// the name as Java decodes it (ISO 8859-1). Java also replaces characters that the locale does not support with
-/// question marks, which often happens in containers.
+/// Looks for existing data in the directory that a Java server would have used instead of `path`, and returns that
+/// directory if it finds any. `on_java` is the directory name decoded as ISO 8859-1, as Java does. Also tries the name
+/// with question marks in place of non-ASCII characters. Java makes this substitution if the locale does not support
+/// them, which is common in containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];

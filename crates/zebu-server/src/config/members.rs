@@ -139,7 +139,8 @@ impl Draft {
             };
             let listen = line.listen(client)?;
             match self.config.client.filter(|configured| contradict(*configured, listen)) {
-                // A membership change moved the port, but the server could not remove the old port from `zoo.cfg`.
+                // A membership change gave this server a new client port, but the server could not write to `zoo.cfg`,
+                // which still contains the old one.
                 Some(configured) if self.kept_list.is_some() => self.report_moved_port(settings, configured, listen),
                 Some(configured) => return Err(line.refuse(configured, "clientPort")),
                 None => {}
@@ -163,8 +164,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Adds a notice for each client port setting in `zoo.cfg` that became outdated when a membership change moved the
-    /// port to `used`.
+    /// Adds a notice for `clientPort` or `clientPortAddress` if a membership change has made the setting outdated.
+    /// `configured` is the address in `zoo.cfg`, and `used` is the address that the server now listens on.
     fn report_moved_port(&mut self, settings: &Settings, configured: Listen, used: Listen) {
         for (key, has_moved) in [
             ("clientPort", configured.port != used.port),
@@ -197,8 +198,8 @@ impl Draft {
         }
     }
 
-    /// Checks that the configuration has all the settings required for a standalone server or an ensemble member,
-    /// whichever applies. A member without a client port gets one that only local clients can reach.
+    /// Checks that the configuration has all the settings that a standalone server or an ensemble member needs. If an
+    /// ensemble member has no client port, assigns it one on the loopback address.
     ///
     /// Source: `QuorumPeerConfig.checkValidity`, `QuorumPeer.start`, `SessionTrackerImpl`.
     pub(super) fn check_ensemble(&mut self, settings: &Settings) -> Result<(), ConfigError> {
@@ -226,8 +227,9 @@ impl Draft {
             }
         }
         let sid = self.own_id()?;
-        // No server may have id 255 if TTL nodes are enabled. An ephemeral node's owner field holds a session id, which
-        // begins with the server id, and a leading byte of 255 marks a TTL node.
+        // Server id 255 is not allowed if TTL nodes are enabled. An ephemeral node's owner field holds a session id,
+        // whose first byte is the server id. A first byte of 255 in that field marks a TTL node, so the two could be
+        // confused.
         if config.znodes.extended_types && sid > Sid(254) {
             return Err(beside(
                 settings,
@@ -312,8 +314,8 @@ impl Draft {
         }
     }
 
-    /// Returns the file and line that set a key in the `zoo.cfg` member list, even if a saved list has superseded that
-    /// list.
+    /// Returns the file and line where `key` is set in the configured member list (in `zoo.cfg` or its dynamic
+    /// configuration file). Ignores any newer list that the server has saved in the data directory.
     pub(super) fn listed_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.config.ensemble.dynamic_config_file {
             Some(path) => Place::File {
@@ -347,9 +349,9 @@ fn add_line(membership: &mut QuorumConfig, key: &str, value: &str, several_addre
     membership.add(key, &without_empty_parts(value))
 }
 
-/// Removes empty parts from a `server.N` line, as Java does. They come from templates with empty variables. `a:1:2:`
-/// has no role, and `a:1:2;2181:` is the same as `a:1:2;2181`. `a:1:2;:2181` has no client host, so the client port
-/// listens only on the loopback address.
+/// Removes empty fields from a `server.N` line, as Java does. Such fields appear when the line is generated from a
+/// template with empty variables. For example, `a:1:2:` has no role, and `a:1:2;2181:` is the same as `a:1:2;2181`. In
+/// `a:1:2;:2181`, the client host is empty, so the server accepts clients only on the loopback address.
 ///
 /// Source: `ConfigUtils.getHostAndPort`.
 fn without_empty_parts(line: &str) -> String {
@@ -395,8 +397,8 @@ fn add_dynamic_line(membership: &mut QuorumConfig, path: &Path, pair: &Pair, sev
     }
 }
 
-/// Reads a member list that was saved after a membership change, along with its version. Also returns the `zoo.cfg`
-/// list that it supersedes.
+/// Reads a member list and its version from a file that the server wrote after a membership change. If the file
+/// contains a copy of the older list from `zoo.cfg`, returns that too.
 fn read_changed(
     path: &Path,
     several: bool,
@@ -498,8 +500,9 @@ impl OwnLine<'_> {
     }
 }
 
-/// Returns whether the client address in this server's `server.N` line conflicts with the configured address. They
-/// conflict if the ports differ, or if the configuration names a specific interface and the line does not match it.
+/// Returns whether the client address in this server's `server.N` line (`own`) conflicts with the address set
+/// separately in `zoo.cfg` (`configured`). They conflict if the ports differ, or if `configured` names a specific
+/// interface and `own` does not name the same one.
 fn contradict(configured: Listen, own: Listen) -> bool {
     let interface = configured.host.filter(|host| !host.is_unspecified());
     configured.port != own.port || (interface.is_some() && interface != own.host)

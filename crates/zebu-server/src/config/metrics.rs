@@ -72,7 +72,8 @@ pub(super) struct MetricsDraft {
     pub(super) http_port: Option<u16>,
     pub(super) https_port: Option<u16>,
     pub(super) tls: TlsDraft,
-    /// Values of `ssl.need.client.auth` and `ssl.want.client.auth`.
+    /// Whether metrics clients must present a certificate (`ssl.need.client.auth`), and whether they are asked for one
+    /// (`ssl.want.client.auth`).
     pub(super) needs_certificate: Option<bool>,
     pub(super) wants_certificate: Option<bool>,
 }

@@ -79,15 +79,16 @@ pub enum NoticeKind {
     },
     /// Options that are meaningful only to a JVM.
     JvmOptions {
-        /// The options as written, but without the values of system properties.
+        /// The JVM options as the user wrote them, except that the values of system properties are omitted.
         options: Vec<String>,
     },
-    /// A shell file sets an option to a value that only a shell can compute.
+    /// A shell script such as `java.env` sets a JVM option whose value cannot be determined without running a shell.
     UnknownOption {
         /// The option, without its value.
         option: String,
     },
-    /// A line in a shell file may set options, but only a shell can interpret it.
+    /// A line in a shell script such as `java.env` might set JVM options, but zebu cannot evaluate the line without
+    /// running a shell.
     NeedsShell {
         /// Why the line needs a shell.
         why: &'static str,
@@ -154,8 +155,8 @@ pub enum NoticeKind {
         /// Description of the allowed values.
         allowed: String,
     },
-    /// The value is neither of the setting's two allowed values. Java tests for only one of them, and treats anything
-    /// else as the other.
+    /// The setting allows only two values, and the configured value is neither. Java ZooKeeper compares the value with
+    /// one of the two (`word`), and treats anything else as the other (`used`).
     ReadAs {
         /// The key.
         key: &'static str,
@@ -166,7 +167,7 @@ pub enum NoticeKind {
         /// The allowed value that Java tests for.
         word: &'static str,
     },
-    /// A path is relative. Because it does not begin with `./`, this may be unintended.
+    /// A setting contains a relative path. This may be a mistake, because the path does not begin with `./`.
     RelativePath {
         /// The key.
         key: &'static str,
@@ -229,7 +230,7 @@ pub enum NoticeKind {
     },
     /// An ensemble member has no client port.
     NoClientPort,
-    /// The ensemble should have a different number of voters, usually an odd one.
+    /// The number of voting servers in the ensemble is not recommended. An odd number is usually better.
     Voters {
         /// Number of voters.
         count: usize,

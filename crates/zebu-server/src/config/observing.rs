@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use tracing::level_filters::LevelFilter;
 
-/// Settings for the server's log, which is written by the program that hosts the server.
+/// Settings for the server's diagnostic log. They are applied by the program that runs the server, such as `zebu
+/// serve`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Log {
     /// Log line format (`log.format`).
@@ -62,7 +63,7 @@ pub struct Audit {
     pub file: Option<PathBuf>,
 }
 
-/// Logging settings that are needed only to compute other settings.
+/// Logging settings that are needed only while the configuration is being loaded, to resolve the audit log's path.
 #[derive(Default)]
 pub(super) struct ObservingDraft {
     /// `log.dir`

@@ -172,7 +172,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Rejects security features whose files are not configured, and reports settings that have no effect.
+    /// Returns an error if an enabled security feature needs a file that is not configured, or if the two client ports
+    /// conflict. Adds notices for security settings that have no effect.
     pub(super) fn check_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         self.check_files(settings)?;
         self.check_client_ports(settings)?;
@@ -203,8 +204,8 @@ impl Draft {
         })
     }
 
-    /// Returns the line or system property that sets a key. If `key` is `secureClientPort` and it is not set, returns
-    /// this server's `server.N` line, which then defines the TLS port.
+    /// Returns the line or system property that sets `key`. The TLS client port can also be set in this server's
+    /// `server.N` line, so that line is returned if `key` is `secureClientPort` and the key itself is not set.
     fn place_of_protection(&self, settings: &Settings, key: &str) -> Place {
         match settings.get(key) {
             Some(setting) => setting.place.clone(),

@@ -34,7 +34,8 @@ impl Config {
     }
 }
 
-/// Reads and checks the whole configuration, but does not check whether zebu supports all of its security settings.
+/// Reads and validates the configuration, but skips the final security checks in `check_protection`, such as whether
+/// the required key stores are configured.
 pub(super) fn read(path: Option<&Path>, properties: &SystemProperties) -> Result<(Draft, Settings), ConfigError> {
     let mut reading = Reading::begin(path, properties)?;
     if let Some(error) = reading.apply().into_iter().next() {
@@ -196,8 +197,8 @@ impl Draft {
     /// Computes values that depend on several settings, and corrects values in the same way as Java ZooKeeper.
     fn finish_derived(&mut self, settings: &Settings) {
         let limits = &mut self.config.limits;
-        // `jute.maxbuffer.extrasize` defaults to `jute.maxbuffer` and is never below 1024. Older releases always used a
-        // fixed 1024. Source: BinaryInputArchive.
+        // `jute.maxbuffer.extrasize` defaults to the value of `jute.maxbuffer` and is never below 1024. Older Java
+        // ZooKeeper releases always used 1024. Source: `BinaryInputArchive`.
         limits.jute_extra_bytes = self.jute_extra_bytes.unwrap_or(limits.jute_max_buffer_bytes).max(1024);
         let storage = &mut self.config.storage;
         let flush_delay_ms = storage.flush_delay_ms.map_or(0, std::num::NonZeroU64::get);

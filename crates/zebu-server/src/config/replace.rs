@@ -67,8 +67,8 @@ fn take_access(file: &File, model: &Metadata) {
     let _ = file.set_permissions(Permissions::from_mode(mode));
 }
 
-/// Returns the permissions for a file that could not be given the intended group. Its actual group gets no more access
-/// than other users.
+/// Returns `mode` with the group permissions replaced by the permissions for other users. Used when a file cannot be
+/// assigned to the intended group, so that its actual group gains no extra access.
 const fn for_another_group(mode: u32) -> u32 {
     (mode & 0o707) | ((mode & 0o007) << 3)
 }

@@ -63,13 +63,13 @@ pub struct Limits {
     pub max_client_cnxns: Option<NonZeroU32>,
     /// Maximum number of connections to one client port (`maxCnxns`).
     pub max_cnxns: Option<NonZeroU32>,
-    /// Maximum number of requests in flight. At this limit, the server stops reading from connections that already have
-    /// a request in flight (`globalOutstandingLimit`).
+    /// Maximum number of requests in flight (`globalOutstandingLimit`). When the limit is reached, the server stops
+    /// reading from every connection that already has a request in flight.
     pub global_outstanding_limit: u32,
     /// Maximum length of a frame from a client, in bytes (`jute.maxbuffer`).
     pub jute_max_buffer_bytes: u32,
-    /// Number of bytes by which a string or buffer in a file may exceed `jute_max_buffer_bytes`
-    /// (`jute.maxbuffer.extrasize`, at least 1024; by default equal to `jute_max_buffer_bytes`).
+    /// Number of bytes by which a string or buffer in a snapshot or transaction log may exceed `jute_max_buffer_bytes`
+    /// (`jute.maxbuffer.extrasize`). It is at least 1024, and defaults to `jute_max_buffer_bytes`.
     pub jute_extra_bytes: u32,
     /// Time limit for the connect request on a new connection, in milliseconds (`nio.sessionlessCnxnTimeout`).
     pub sessionless_cnxn_timeout_ms: u32,
@@ -165,9 +165,9 @@ pub struct ConnectionThrottle {
     /// How much the probability of refusing a connection falls while the token bucket is nearly full, from 0 to 1
     /// (`connection_throttle_drop_decrease`).
     pub drop_decrease: f64,
-    /// Fraction of tokens that may be missing from a bucket that still counts as nearly full, from 0 to 1
-    /// (`connection_throttle_decrease_ratio`). The probability of refusing a connection falls only while the bucket is
-    /// nearly full.
+    /// Defines when the token bucket counts as nearly full: at most this fraction of its tokens is missing
+    /// (`connection_throttle_decrease_ratio`, from 0 to 1). The probability of refusing a connection falls only while
+    /// the bucket is nearly full.
     pub decrease_ratio: f64,
     /// Whether different kinds of session cost different numbers of tokens (`connection_throttle_weight_enabled`). If
     /// so, the bucket size and refill count are multiplied by `global_session_weight`.
@@ -220,14 +220,14 @@ pub struct Storage {
     /// Maximum time that a write waits for other writes to share its fsync, in milliseconds (`flushDelay`); `None` for
     /// no delay.
     pub flush_delay_ms: Option<NonZeroU64>,
-    /// Maximum time that the log waits for the next write while a flush is delayed, in milliseconds
-    /// (`maxWriteQueuePollTime`, by default a third of `flush_delay_ms`).
+    /// While an fsync is being delayed to batch more writes, this is the maximum time to wait for the next write, in
+    /// milliseconds (`maxWriteQueuePollTime`). Defaults to a third of `flush_delay_ms`.
     pub max_write_queue_poll_time_ms: u64,
     /// Maximum number of writes that share one fsync (`maxBatchSize`).
     pub max_batch_size: Option<NonZeroU32>,
     /// Snapshot compression method (`snapshot.compression.method`).
     pub snapshot_compression: SnapshotCompression,
-    /// Whether the server loads a log even if there is no snapshot (`snapshot.trust.empty`).
+    /// Whether the server may start from transaction logs alone, without any snapshot (`snapshot.trust.empty`).
     pub snapshot_trust_empty: bool,
     /// Whether a snapshot ends with the zxid of its last transaction (`serializeLastProcessedZxid.enabled`).
     pub serialize_last_processed_zxid: bool,
@@ -235,9 +235,10 @@ pub struct Storage {
     pub digest: bool,
     /// Whether the transaction that closes a session also lists the nodes to delete (`closeSessionTxn.enabled`).
     pub close_session_txn: bool,
-    /// Whether a `create2` in a multi may be logged with a separate transaction type (`multi.create2Txns`, which exists
-    /// only in zebu). Java ZooKeeper can read this type only since 3.7.2 and 3.8.2. If this is enabled, all members,
-    /// and any server that reads the data later, must run zebu or such a release.
+    /// Whether a `create2` operation inside a multi request may be logged with its own transaction type
+    /// (`multi.create2Txns`, a zebu-only setting). Java ZooKeeper can read such transactions only from releases 3.7.2
+    /// and 3.8.2 onward. If this is enabled, all members, and any server that reads the data later, must run zebu or a
+    /// Java release that can read them.
     pub create2_txns_in_multi: bool,
     /// Whether missing data directories are created (`datadir.autocreate`).
     pub datadir_autocreate: bool,
@@ -450,9 +451,9 @@ impl fmt::Debug for SuperDigest {
 pub struct Ensemble {
     /// Ensemble members, with their groups and weights (`server.N`, `group.N`, `weight.N`).
     pub membership: QuorumConfig,
-    /// The member list in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. `membership`
-    /// differs from this list if the ensemble has changed and this server could not save the new list next to
-    /// `zoo.cfg`.
+    /// The member list as written in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. The
+    /// current list, `membership`, differs from it if there was a membership change and this server could not save the
+    /// new list next to `zoo.cfg`.
     pub listed: QuorumConfig,
     /// A proposed membership change that was not known to be committed when the server stopped. It is read from the
     /// file whose name ends with `.dynamic.next`.
@@ -494,8 +495,9 @@ pub struct Ensemble {
     /// Whether the leader serves clients (`leaderServes`).
     pub leader_serves: bool,
     /// How long a newly elected leader waits for a quorum of voters to report their accepted epochs, in milliseconds
-    /// (`leader.maxTimeToWaitForEpoch`). After that, the leader gives up as soon as a server that voted for it starts a
-    /// new election. `None` means waiting as long as a quorum can still form.
+    /// (`leader.maxTimeToWaitForEpoch`). Once this time has passed, the leader steps down as soon as a server that
+    /// voted for it starts a new election. With `None`, the leader keeps waiting for as long as a quorum is still
+    /// possible.
     pub epoch_wait_ms_max: Option<u32>,
     /// Maximum number of learners receiving the whole tree from the leader at once (`leader.maxConcurrentSnapSyncs`).
     /// At this limit, further observers are disconnected and must retry; followers are always accepted.
@@ -510,8 +512,9 @@ pub struct Ensemble {
     /// size (`snapshotSizeFactor`, up to 1). Above this limit, the leader sends the whole tree instead. 0 means no
     /// limit; a negative value means that the leader never sends transactions from disk.
     pub snapshot_size_factor: f64,
-    /// Maximum random delay before an observer connects to the leader, or tries the followers again, in milliseconds
-    /// (`observer.reconnectDelayMs`).
+    /// Maximum random delay before an observer connects to the leader, in milliseconds (`observer.reconnectDelayMs`).
+    /// An observer that gets its transactions from a follower uses the same delay before it retries the list of
+    /// followers.
     pub observer_reconnect_delay_ms: u64,
     /// Maximum random delay before an observer that has lost its leader looks for a new one, in milliseconds
     /// (`observer.election.DelayMs`).

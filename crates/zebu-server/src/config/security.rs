@@ -58,8 +58,8 @@ impl Default for QuorumTls {
             enabled: false,
             port_unification: false,
             settings: TlsSettings {
-                // Only log mismatched host names. Java ZooKeeper does not verify host names in server certificates by
-                // default, so many ensembles use certificates whose names do not match.
+                // If a certificate does not match the peer's host name, log the mismatch but accept the connection.
+                // Java ZooKeeper does not verify host names by default, so many ensembles use such certificates.
                 host_names: HostNames {
                     of_servers: Mismatch::Logged,
                     of_clients: Mismatch::Logged,

@@ -36,13 +36,13 @@ struct Strength {
     number: u32,
 }
 
-/// Whether Java ZooKeeper honors a value set under this name. A value that Java ignores must not override one that it
-/// uses, or the server would behave differently after migrating to zebu.
+/// Ranks the different names under which a setting can be given, lowest priority first. A name that Java ZooKeeper
+/// ignores must not override a name that it reads, or the server would behave differently after migrating to zebu.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Name {
     /// Only zebu reads this name.
     Extra,
-    /// Java reads this property only if its `zookeeper.`-prefixed form is not set.
+    /// An older property name without the `zookeeper.` prefix. Java reads it only if the prefixed property is not set.
     Old,
     Usual,
 }
@@ -65,14 +65,15 @@ impl Setting {
         }
     }
 
-    /// Adds a hint to an error message: see [`with_hint`].
+    /// Adds a hint to the error message `allowed` if this setting's value contains a typical mistake, such as quotes or
+    /// a trailing comment. See [`with_hint`].
     pub(super) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
 }
 
-/// All effective settings, by key. For numbered keys such as `server.N`, which share one row in the key table, the key
-/// is stored as written in the configuration file.
+/// All effective settings, by key. Numbered keys are stored with their actual number, for example as `server.1` rather
+/// than under the generic name `server.N`.
 pub(super) struct Settings {
     effective: BTreeMap<String, Setting>,
     /// All settings that were read, whether or not they take effect: first the system properties, then the
@@ -86,7 +87,8 @@ pub(super) struct Written {
     /// Name of the key or system property, as written by the user.
     pub(super) spelled: String,
     pub(super) value: String,
-    /// The key's row in the key table; `None` if the key is unknown or cannot be set from this source.
+    /// The matching entry in the table of known keys. `None` if the key is unknown, or cannot be set this way (for
+    /// example, as a system property).
     pub(super) known: Option<Known>,
 }
 
@@ -202,8 +204,8 @@ impl Collector<'_> {
             self.notify(&place, NoticeKind::NoKey);
             return;
         }
-        // Java turns an unknown line in `zoo.cfg` into a system property: `zookeeper.` followed by the key. The line
-        // may therefore set a property that is in the key table.
+        // Java turns an unknown key in `zoo.cfg` into a system property by prepending `zookeeper.`. So if the key
+        // itself is unknown, check whether that property is a known setting.
         let property = format!("{PREFIX}{}", pair.key);
         let (row, key) = match (table::by_key(&pair.key), table::by_property(&property)) {
             (Some(row), _) => (row, pair.key.as_str()),
@@ -358,8 +360,9 @@ impl Key {
     fn rank(&self, property: &str, source: Source) -> Name {
         match (self.property, property.starts_with(PREFIX)) {
             (PropertyName::Bare, true) => Name::Extra,
-            // Only an unprefixed name in an environment variable counts as the old form. On zebu's command line, it
-            // refers to the `zoo.cfg` key and has the same priority as the prefixed property.
+            // A name without the `zookeeper.` prefix is treated as the older, lower-priority property name only if it
+            // comes from an environment variable. On zebu's command line, it means the `zoo.cfg` key and has the same
+            // priority as the prefixed property.
             (PropertyName::PrefixedOrBare, false) if source == Source::Variable => Name::Old,
             _ => Name::Usual,
         }
@@ -375,8 +378,8 @@ impl Key {
     }
 }
 
-/// Returns a notice that a value is overridden. Returns `None` if the values are equal, or if both come from the same
-/// option list, where users expect the last one to win.
+/// Returns a notice that `loser` is overridden by `winner`. Returns `None` if their values are equal, or if both come
+/// from the same list of options, where users expect the last one to win.
 fn superseded(loser: &Setting, winner: &Setting) -> Option<NoticeKind> {
     let key = loser.spelled.clone();
     match (&loser.place, &winner.place) {

@@ -33,12 +33,13 @@ const NO_AUTOCREATE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 /// Environment variable that sets the OpenTelemetry collector URL for all programs on a machine.
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
-/// Environment variable that a start script sets after sourcing the shell files. zebu then skips the files, because the
-/// script has already evaluated them, including conditions that zebu cannot handle.
+/// A start script sets this environment variable to indicate that it has already sourced `java.env` and the other files
+/// in `FILES`. zebu then does not read those files, because a real shell has evaluated them, including any conditions
+/// that zebu cannot handle.
 const SOURCED: &str = "ZEBU_ENV_SOURCED";
 
-/// Shell files in the same directory as `zoo.cfg`, in the order the start scripts source them. Only Debian has
-/// `environment`.
+/// Names of the shell scripts next to `zoo.cfg` that set JVM options, in the order that ZooKeeper's start scripts
+/// source them. The file named `environment` exists only in Debian's package.
 ///
 /// Source: `zkEnv.sh`.
 const FILES: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];

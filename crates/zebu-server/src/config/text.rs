@@ -167,8 +167,8 @@ pub(super) fn editable(bytes: Vec<u8>) -> Vec<u8> {
     decode_utf16(&bytes).map_or(bytes, String::into_bytes)
 }
 
-/// Decodes a UTF-16 file, recognized by a byte-order mark or a leading ASCII character. Returns `None` for other
-/// encodings.
+/// Decodes a UTF-16 file. UTF-16 is recognized by a byte-order mark, or by a first character that is ASCII but takes
+/// two bytes. Returns `None` for other encodings.
 fn decode_utf16(bytes: &[u8]) -> Option<String> {
     let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),

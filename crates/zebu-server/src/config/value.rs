@@ -4,7 +4,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 
 use super::draft::Draft;
 
-/// A setting's type, with a function that stores the parsed value in the draft.
+/// A setting's type, together with a function that stores the parsed value in the configuration being built.
 ///
 /// Numbers are signed 32-bit integers, as in Java, unless the variant says otherwise.
 pub(super) enum Set {
@@ -13,8 +13,8 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// An option with two possible values, `word` and `otherwise`. Any value except `word` selects `otherwise`, the
-    /// default.
+    /// A choice between two strings, `word` and `otherwise`. Any value other than `word` is treated as `otherwise`,
+    /// which is the default.
     Word {
         word: &'static str,
         otherwise: &'static str,
@@ -60,7 +60,8 @@ pub(super) enum Set {
     },
     /// A fraction from 0 to 1.
     Ratio(fn(&mut Draft, f64)),
-    /// A string validated by `set`. An invalid string prevents startup, even if it comes from a system property.
+    /// A string that the `set` function validates and stores. An invalid string prevents startup, even if it comes from
+    /// a system property.
     Text {
         allowed: &'static str,
         set: fn(&mut Draft, &str) -> Option<()>,
@@ -152,8 +153,8 @@ pub(super) fn decimal(text: &str) -> Option<i64> {
 /// Parses a duration in `ms`, `s`, `m`, `h` or `d` (case-insensitive), or in hours if no unit is given. Returns
 /// milliseconds.
 ///
-/// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` of 3.10. In Java, a long interval overflows
-/// 32 bits and then turns purging off. Here, an interval is refused if it does not fit into 64 bits.
+/// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` in Java ZooKeeper 3.10. In Java, a very
+/// long interval overflows 32 bits, which turns purging off. zebu uses 64 bits and rejects intervals that do not fit.
 pub(super) fn interval_in_hours(text: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 5] = [
         ("ms", 1),

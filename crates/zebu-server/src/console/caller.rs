@@ -17,7 +17,8 @@ use crate::shared::Shared;
 /// be treated as a local user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/// The sender of a request. It gets the same identities as a ZooKeeper client with the same address and password.
+/// The sender of a console request. For ACL checks, it has the same identities as a ZooKeeper client with the same IP
+/// address and password.
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,

@@ -19,10 +19,11 @@ use crate::shared::Shared;
 const CLIENTS_MAX: usize = 2000;
 /// Number of watches examined each time the watch table is locked. One batch takes about 100 µs.
 const WATCHES_PER_LOCK: usize = 2048;
-/// Maximum number of paths whose watches are counted. To limit memory use, watches on further paths are not counted.
+/// Maximum number of distinct paths for which the console counts watches. Any additional paths are skipped, to limit
+/// memory use.
 const PATHS_MAX: usize = 200_000;
-/// How many of the most watched paths to collect, and how many to show. Extra paths are collected because ACLs may hide
-/// some from the caller.
+/// The console collects the `FOUND_MAX` most watched paths and shows up to `SHOWN_MAX` of them. It collects more than
+/// it shows because ACLs may hide some paths from the caller.
 const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 20;
 
@@ -63,8 +64,8 @@ pub(super) struct Watched {
     clients: usize,
 }
 
-/// Handles the `watches` request: returns the watch count and the most watched paths. Omits paths that the caller could
-/// not discover by listing children.
+/// Handles the console's `watches` request: returns the total number of watches and the most watched paths. Omits a
+/// path if ACLs would keep the caller from finding it by browsing the tree.
 pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
     let totals = shared.watches.0.lock().totals();
     let select: fn(&Console) -> &Kept<Vec<Watched>> = |console| &console.watched;

@@ -10,11 +10,12 @@ use crate::shared::Shared;
 
 /// How long a cached result stays fresh, in milliseconds.
 const KEPT_MS: u64 = 5000;
-/// Minimum cache lifetime of a result, as a multiple of its computation time. A factor of 20 limits the computation to
-/// five percent of a CPU core.
+/// A result is cached for at least this many times as long as it took to compute. A factor of 20 limits recomputation
+/// to five percent of a CPU core.
 const PAUSES: u64 = 20;
 
-/// How long a stale result may still be shown, in milliseconds. After that, the console waits for a fresh one.
+/// How long the console may keep showing an outdated cached result, in milliseconds. After that, it waits for the
+/// result to be recomputed.
 const SHOWN_MS: u64 = 30_000;
 
 /// The latest result of a slow computation. The computation runs only on demand, and on at most one thread at a time.
@@ -37,8 +38,8 @@ impl<T> Default for Kept<T> {
     }
 }
 
-/// Returns the latest result, if any. If the result is stale or missing, runs `work` in the background to refresh it.
-/// `work` returns `None` if it cannot finish.
+/// Returns the cached result, if there is one. If it is outdated or missing, runs `work` in the background to recompute
+/// it. `work` returns `None` if it cannot finish.
 pub(super) fn latest<T: Send + Sync + 'static>(
     shared: &Arc<Shared>,
     console: &Arc<Console>,

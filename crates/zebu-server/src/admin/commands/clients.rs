@@ -23,7 +23,7 @@ pub(super) fn connections(shared: &Shared) -> Fields {
     list(shared, Form::Full)
 }
 
-/// Returns all connections. Connections to the TLS-only port are listed separately.
+/// Describes all client connections, in two lists: one for the TLS-only port and one for the regular client port.
 pub(super) fn list(shared: &Shared, form: Form) -> Fields {
     let (mut plain, mut secure) = (Vec::new(), Vec::new());
     connections::for_each(shared, |conn| {

@@ -9,8 +9,8 @@ use super::super::json::{Fields, Json};
 use super::fields;
 use crate::shared::{ServerRole, Shared};
 
-/// Returns the id of the server that sends this server its transactions, or this server's own id if it is the leader.
-/// For an observer, the sender may be a follower.
+/// Returns the id to report as the leader's. The leader reports its own id. Any other server reports the server that it
+/// receives transactions from, which may be a follower if this server is an observer.
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),
@@ -25,7 +25,8 @@ pub(super) fn leader(shared: &Shared) -> Fields {
     }
     let id = leader_id(shared);
     let membership = shared.membership.read().config.clone();
-    // With `observerMasterPort` set, a Java observer knows only one address per server, so report only one.
+    // If `observerMasterPort` is set, an observer in Java ZooKeeper knows only one address for each server. Report only
+    // one address in that case, to match Java's output.
     let addresses_max = match shared.role() {
         ServerRole::Observer if shared.config.ensemble.observer_master_port.is_some() => 1,
         _ => usize::MAX,
@@ -147,8 +148,8 @@ fn texts(addresses: &[MemberAddress], select: fn(&MemberAddress) -> HostPort) ->
     texts.into()
 }
 
-/// Describes this server's addresses. Java ZooKeeper connects to each one to check that it is reachable. zebu skips the
-/// check, because it is listening on these addresses itself.
+/// Describes this server's addresses as JSON. Java ZooKeeper first connects to each address to check that it is
+/// reachable. zebu skips this check, because the server is itself listening on these addresses.
 ///
 /// Source: the getters of `MultipleAddresses`.
 fn described(addresses: &[MemberAddress], select: fn(&MemberAddress) -> HostPort) -> Json {

@@ -43,7 +43,8 @@ struct Command {
 enum Access {
     /// Anyone, because the command is read-only.
     Everybody,
-    /// Anyone except cross-site web pages, because the command changes state.
+    /// The command changes the server's state, so requests made by web pages on other sites are refused. All other
+    /// callers are allowed.
     Operators,
     /// Callers with all permissions on `/`.
     Administrators,
@@ -52,7 +53,7 @@ enum Access {
 /// How a command is carried out.
 #[derive(Clone, Copy)]
 enum Work {
-    /// Needs only a few values, so it finishes quickly.
+    /// The command reads only a few values, so it finishes quickly.
     Quick(fn(&Shared) -> Fields),
     /// Reads files.
     Files(fn(&Shared) -> Fields),
@@ -199,7 +200,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
     }
 }
 
-/// Logs the caller of a refused command, so that operators notice wrong-password attempts.
+/// Logs the address of a caller whose command was refused, so that operators can notice attempts with a wrong password.
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
     if shared.client_faults.remember(peer.ip(), error, Instant::now()) {
@@ -221,8 +222,8 @@ fn check_access(
     let is_protected = match command.access {
         Access::Everybody => false,
         Access::Operators => true,
-        // A request with a password needs no cross-site protection, because a cross-site page would not know the
-        // password.
+        // If the request contains a password, skip the check for requests made by web pages on other sites. Such a page
+        // would not know the password.
         Access::Administrators => !credentials::has_password(headers),
     };
     if is_protected && is_foreign(headers) {
@@ -256,7 +257,8 @@ fn check_access(
 /// Runs a command. Returns `None` if the server is stopping.
 async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Request) -> Option<Answer> {
     let desk = &shared.words;
-    // Long lists are both collected and formatted on a separate thread, to keep this thread free for health probes.
+    // Commands that return long lists collect and format them on a separate thread, so that the HTTP thread stays free
+    // to answer health probes.
     let name = command.names[0];
     let whole = move |found: Fields| Answer::Response(reply(StatusCode::OK, found, name, Json::Null));
     let fields = match command.work {
@@ -283,7 +285,8 @@ async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Re
     Some(Answer::Fields(fields))
 }
 
-/// Returns the page with links to all commands. Java sends no content type, so browsers guess it.
+/// Returns an HTML page with links to all commands. Java ZooKeeper sends this page without a content type and lets
+/// browsers guess it.
 fn list(command_url: &str) -> Response {
     let link = |command: &Command| {
         let name = command.names[0];

@@ -53,8 +53,8 @@ pub(super) fn environment(_: &Shared) -> Fields {
         .into()
 }
 
-/// Returns properties of the machine and the process instead of JVM system properties, since zebu has no JVM. Java
-/// ZooKeeper returns all of its JVM's properties, including passwords.
+/// Answers the `system_properties` command. zebu has no JVM, so it returns information about the machine and the
+/// process. Java ZooKeeper returns all JVM system properties, including any passwords.
 pub(super) fn system_properties(_: &Shared) -> Fields {
     let is_property = |name: &str| ["java.", "os.", "user."].iter().any(|start| name.starts_with(start));
     let values = environment::values().into_iter();
@@ -118,7 +118,8 @@ pub(super) fn reset(shared: &Shared) -> Fields {
     Vec::new()
 }
 
-/// Returns the `mntr` values under the same keys, minus the `zk_` prefix.
+/// Answers the `monitor` command. Returns the same metrics as the four-letter command `mntr`, but without the `zk_`
+/// prefix on their names.
 pub(super) fn monitor(shared: &Shared) -> Fields {
     let values = metrics::values(shared).into_iter();
     let fields = values.map(|(key, value)| match value {

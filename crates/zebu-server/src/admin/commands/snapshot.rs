@@ -36,7 +36,8 @@ impl RateLimit {
         }
     }
 
-    /// Returns whether the action is allowed now. If so, counts this call as a use of the action.
+    /// Returns whether the rate-limited action may run now. If so, starts a new interval during which further attempts
+    /// are refused.
     fn allows(&self) -> bool {
         let is_allowed = self.is_over();
         if is_allowed {

@@ -16,7 +16,7 @@ pub(super) struct Command {
     pub(super) is_open: bool,
 }
 
-/// Whether a command runs independently of the previous command.
+/// Whether a command always runs in the current shell, based on how it is joined to the previous command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Joined {
     /// The command always runs.
@@ -49,7 +49,8 @@ pub(super) enum Part {
 #[derive(Debug, Clone)]
 pub(super) enum Operator {
     None,
-    /// `${name:-word}`, or `${name:=word}`, which also assigns the word to the variable.
+    /// A variable reference with a default value: `${name:-word}` or `${name:=word}`. The second form also assigns the
+    /// default to the variable.
     Default {
         or_empty: bool,
         word: Vec<Part>,
@@ -71,8 +72,9 @@ impl Word {
         }
     }
 
-    /// Returns the assignments made by references such as `${name:=word}`, as (name, `or_empty`, value). `or_empty` is
-    /// `true` if the assignment also applies to an empty variable, and `false` if it applies only to an unset one.
+    /// Returns the default values that this word assigns through references such as `${name:=value}`, as (name,
+    /// `or_empty`, value). If `or_empty` is `true`, the default applies to an unset or empty variable; otherwise, only
+    /// to an unset one.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, bool, &[Part])> {
         self.parts.iter().filter_map(|part| match part {
             Part::Variable {

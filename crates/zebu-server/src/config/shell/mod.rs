@@ -19,8 +19,8 @@ pub(super) const UNKNOWN: char = '\0';
 /// by referencing it twice.
 const VALUE_BYTES_MAX: usize = 1 << 16;
 
-/// Variables that the shell or ZooKeeper's start scripts have already set when the file is sourced. They are not
-/// exported, so they are missing from the environment.
+/// Variables that the shell or ZooKeeper's start scripts set before sourcing a file such as `java.env`. They are not
+/// exported, so zebu cannot read them from its environment.
 const SET_BY_SCRIPTS: [&str; 10] = [
     "ZOOBIN",
     "ZOOBINDIR",
@@ -232,8 +232,8 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Handles an assignment whose condition only a shell can evaluate: reports the line if the variable is in
-    /// `watched`, and otherwise marks the variable's value as unknown.
+    /// Handles an assignment that depends on a condition that only a shell can evaluate. If the variable is listed in
+    /// `watched`, ignores the assignment and reports the line. Otherwise, marks the variable's value as unknown.
     fn doubt_about(&mut self, name: &str, line: u32) {
         if self.watched.contains(&name) {
             self.doubt(

@@ -6,8 +6,8 @@ use super::super::value::Set;
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Only Java ZooKeeper's built-in authentication providers are accepted. Any other provider must prevent startup, or
-/// the data it protects would be open to everyone.
+/// Describes the allowed authentication providers: only those built into Java ZooKeeper. Configuring any other provider
+/// must prevent startup. Ignoring it would leave the data that it protects open to everyone.
 const PROVIDERS: &str = "a provider of org.apache.zookeeper.server.auth (SASL, X509, Digest, IP or Ensemble), because zebu cannot load \
     other Java classes";
 

@@ -103,7 +103,8 @@ pub(super) static KEYS: &[Key] = &[
         },
     ),
     nothing("quorum.cnxn.threads.size", FileOnly, "zebu chooses its threads itself"),
-    // With this setting, acknowledged writes can be lost: see `Ensemble::oracle_path`.
+    // `oraclePath` lets one of two voting servers continue alone, which can lose acknowledged writes. See
+    // `Ensemble::oracle_path` for details.
     used(
         "oraclePath",
         FileOnly,

@@ -51,13 +51,13 @@ pub(super) enum Meaning {
     Used(Set),
     /// The key is part of the member list.
     Membership,
-    /// Java ZooKeeper supports the key, but zebu does not. The server can safely run without it. `quiet` lists the
-    /// values that cause no notice, because they match what zebu does anyway.
+    /// Java ZooKeeper supports the key, but zebu does not. The server can safely ignore it. Setting the key produces a
+    /// notice, except for the values in `quiet`, which describe what zebu does anyway.
     NotYet {
         what: &'static str,
         quiet: &'static [&'static str],
     },
-    /// The key is accepted, but has no effect. If `set` is present, the value must still be valid.
+    /// The key is accepted, but has no effect. If `set` contains a parser, the key's value is still validated with it.
     Nothing { why: &'static str, set: Option<Set> },
     /// A misspelled key from Java ZooKeeper's documentation. Java itself ignores it; zebu treats it as an alias for the
     /// key given here.
@@ -120,8 +120,8 @@ pub(super) fn by_key(key: &str) -> Option<&'static Key> {
 pub(super) enum Found {
     /// Java ZooKeeper reads this property.
     Exact(&'static Key),
-    /// Java ZooKeeper knows the setting, but not under this property name. It reads the setting only from `zoo.cfg`, or
-    /// from a property without the `zookeeper.` prefix.
+    /// The setting exists, but Java ZooKeeper does not read it from a system property with this name. Java reads it
+    /// only from `zoo.cfg`, or from a property without the `zookeeper.` prefix.
     OtherForm(&'static Key),
 }
 

@@ -125,8 +125,8 @@ fn replace(value: &mut String, text: &str) -> Option<()> {
     Some(())
 }
 
-/// Returns the path in a JVM system property. The value may be a `file:` URL. It may also begin with `=`
-/// (`-Dname==FILE`), which makes Java read only that file.
+/// Extracts a file path from the value of a JVM system property. The value may be a `file:` URL. A leading `=` (as in
+/// `-Dname==FILE`) is removed; in Java, it means that no other file is read.
 fn file_of_jvm(text: &str) -> Option<PathBuf> {
     let text = text.strip_prefix('=').unwrap_or(text);
     let path = text.strip_prefix("file:").unwrap_or(text);

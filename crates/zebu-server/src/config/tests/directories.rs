@@ -43,7 +43,8 @@ fn suspicious_name_is_used_as_written_with_a_notice() {
     }
 }
 
-/// Loads a `zoo.cfg` containing `lines` from a directory that has the subdirectories listed in `existing`.
+/// Creates the subdirectories listed in `existing` inside `dir`. Then writes a `zoo.cfg` containing `lines` to `dir`,
+/// and loads it.
 fn load_in(dir: &Path, existing: &[&str], lines: &str) -> Result<(Config, Vec<String>), String> {
     let here = format!("{}/", dir.display());
     for name in existing {
@@ -60,8 +61,8 @@ fn load_in(dir: &Path, existing: &[&str], lines: &str) -> Result<(Config, Vec<St
     }
 }
 
-/// Java reads each byte of the name as one character. If the locale does not support a character, Java replaces it with
-/// a question mark.
+/// Java reads each byte of a non-ASCII directory name as one character, and replaces characters that the locale does
+/// not support with question marks. zebu must find the directory that Java created as a result.
 #[test]
 fn data_directory_of_a_java_server_is_found() {
     for made_by_java in ["gr\u{c3}\u{b6}\u{c3}\u{9f}e", "gr????e"] {

@@ -285,7 +285,8 @@ fn myid_contains_one_number() {
 const THREE: &str = "initLimit=5\nsyncLimit=2\nclientPort=2181\n\
     server.1=zk1:2888:3888\nserver.2=zk2:2888:3888\nserver.3=zk3:2888:3888:observer\n";
 
-/// Reads an ensemble member's configuration without checking whether zebu supports all its settings.
+/// Reads the configuration of the ensemble member with id `my_id`. Skips the final security checks, such as whether the
+/// required key stores are configured.
 fn read_as(my_id: &str, text: &str, dynamic: &str) -> Result<(Config, Vec<String>), String> {
     let dir = tempfile::tempdir().expect("a temporary directory");
     fs::write(dir.path().join("myid"), my_id).expect("a new file");

@@ -408,8 +408,8 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "quorum.auth.kerberos.servicePrincipal" = "\"zkquorum/localhost\"" at ensemble.sasl.service_principal;
 };
 
-/// Keys whose default the tests do not compare with Java's: they have no default, the default is not stored in a field,
-/// or the value is validated but not used.
+/// Keys that are exempt from the comparison with Java's defaults. Each of them has no default, has a default that is
+/// not stored in a `Config` field, or has a value that is validated but never used.
 const WITHOUT_DEFAULT: &str = "clientPort clientPortAddress dataDir dataLogDir 4lw.commands.whitelist electionAlg log.dir \
     ssl.authProvider ssl.quorum.context.supplier.class";
 

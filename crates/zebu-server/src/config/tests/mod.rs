@@ -37,12 +37,13 @@ fn load_with(text: &str, properties: &SystemProperties) -> Loaded {
 /// Lines that are required in every configuration file.
 const MINIMUM: &str = "clientPort=2181\ndataDir=/d\n";
 
-/// Loads a configuration file with the required lines followed by `text`.
+/// Loads a configuration file that consists of the lines in `MINIMUM` followed by `text`.
 fn load_lines(text: &str) -> Loaded {
     load(&format!("{MINIMUM}{text}"))
 }
 
-/// Returns the error from loading a configuration file with the required lines followed by `text`.
+/// Loads a configuration file that consists of the lines in `MINIMUM` followed by `text`, and returns the resulting
+/// error.
 fn refusal(text: &str) -> String {
     whole_refusal(&format!("{MINIMUM}{text}"))
 }

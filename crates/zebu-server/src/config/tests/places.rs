@@ -119,7 +119,7 @@ fn value_that_java_ignores_does_not_override_the_one_that_java_uses() {
         Some("zoo.cfg:3: \"readonlymode.enabled\" has no effect: SERVER_JVMFLAGS overrides it")
     );
 
-    // Java reads this property under its old name only if the prefixed property is not set.
+    // Java reads `fsync.warningthresholdms` only if `zookeeper.fsync.warningthresholdms` is not set.
     let threshold = |text, variable, arguments| {
         let config = load(text, variable, arguments).config;
         config.storage.fsync_warning_threshold_ms

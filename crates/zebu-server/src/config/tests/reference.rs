@@ -12,11 +12,11 @@ use super::inventory::DEFAULTS;
 use super::{MINIMUM, try_load};
 use crate::generated_page::{self, path_of};
 
-/// Shown in place of the default if a key has none.
+/// Placeholder shown in the documentation for a key that has no default value.
 const NO_DEFAULT: &str = "–";
 
-/// Returns a Markdown section with a table that groups keys by the explanation that `reason` returns for them. Omits
-/// keys for which it returns `None`.
+/// Returns a Markdown section with a table of keys. `reason` returns an explanation for each key, and keys with the
+/// same explanation share a row. A key is omitted if `reason` returns `None`.
 fn by_reason(title: &str, reason: impl Fn(&Meaning) -> Option<&'static str>) -> String {
     let mut rows: Vec<(&str, Vec<&Key>)> = Vec::new();
     for key in keys() {

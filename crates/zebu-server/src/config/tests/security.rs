@@ -1,4 +1,5 @@
-//! Tests how TLS and SASL settings are parsed. `protection.rs` tests whether zebu supports these settings.
+//! Tests how TLS and SASL settings are parsed. The checks for missing key stores and similar mistakes are tested in
+//! `protection.rs`.
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};
 
@@ -6,8 +7,8 @@ use super::super::sections::limit32;
 use super::super::*;
 use super::{MINIMUM, in_file, strip};
 
-/// Reads a configuration file with the required lines followed by `text`. Does not check whether zebu supports the
-/// security settings.
+/// Reads a configuration file that consists of the lines in `MINIMUM` followed by `text`. Skips the final security
+/// checks, such as whether the required key stores are configured.
 pub(super) fn read(text: &str) -> Result<(Config, Vec<String>), String> {
     let text = format!("{MINIMUM}{text}");
     let (read, dir) = in_file(&text, |path| reading::read(Some(path), &SystemProperties::default()));

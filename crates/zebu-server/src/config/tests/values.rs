@@ -344,8 +344,8 @@ fn every_line_changes_only_its_own_field() {
         expected.file.clone_from(&loaded.config.file);
         change(&mut expected);
         assert_eq!(loaded.config, expected, "{line}");
-        // A notice is allowed only if the line repeats one of the two required lines, or if the key has no effect in zebu
-        // or in Java.
+        // The line may cause a notice in only two cases: it sets `clientPort` or `dataDir`, which the test file already
+        // sets, or its key is ignored by zebu or by Java.
         let key = key_of(line);
         let is_used = table::by_key(key)
             .is_some_and(|row| matches!(row.meaning, Meaning::Used(_)) && row.property != table::PropertyName::Bare);
