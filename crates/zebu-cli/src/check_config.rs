@@ -67,7 +67,8 @@ impl CheckConfig {
             true => checked.json(self.report.quiet),
             false => checked.text(self.report.quiet),
         };
-        // Ignore errors: the reader may have closed the pipe early, and the exit code is still correct.
+        // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
+        // still correct.
         let _ = io::stdout().write_all(text.as_bytes());
         ExitCode::from(checked.outcome(self.report.strict) as u8)
     }
@@ -219,7 +220,8 @@ fn effect(setting: &ExplainedSetting) -> Vec<String> {
     effect.into_iter().chain(notes).collect()
 }
 
-/// Changes `true: TLS is used` to `if true, TLS is used`, because the setting may currently have another value.
+/// Rewords a setting's description from `true: TLS is used` to `if true, TLS is used`. The first form would be
+/// misleading if the setting is currently false.
 fn conditional(meaning: &str) -> String {
     let condition = ["true", "false", "yes", "no"].into_iter().find_map(|word| {
         let effect = meaning.strip_prefix(word)?.strip_prefix(": ")?;

@@ -47,7 +47,7 @@ impl From<ProtectionError> for Failure {
     }
 }
 
-/// Returns the end of a command's `--help`: `text`, followed by the exit codes.
+/// Builds the closing section of a command's `--help` output: `text`, followed by the list of exit codes.
 pub(crate) fn help(text: &str, codes: &Codes) -> String {
     let mut help = format!("{text}\n\nExit codes:");
     for (code, meaning) in codes {

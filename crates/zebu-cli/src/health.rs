@@ -57,7 +57,7 @@ enum Question {
 }
 
 impl Question {
-    /// Returns this probe's URL path on the admin server, and the word that the response body starts with on success.
+    /// Returns this probe's URL path on the admin server, and the first word of a successful response's body.
     const fn page(self) -> (&'static str, &'static str) {
         match self {
             Self::Ready => ("/readyz", "ready"),
@@ -66,8 +66,8 @@ impl Question {
         }
     }
 
-    /// Parses the response to an HTTP request. Returns `None` if the format is not recognized, which means the port
-    /// belongs to a Java server or another program.
+    /// Parses the response to an HTTP health request. Returns `None` if the format is not recognized, which means that
+    /// a Java ZooKeeper server or some other program is listening on the port.
     fn by_page(self, response: &str) -> Option<Result<String, String>> {
         let (head, text) = response.split_once("\r\n\r\n")?;
         let status = head.strip_prefix("HTTP/1.")?.get(2..5)?;
@@ -100,7 +100,7 @@ impl Question {
             )),
             Self::Ready if response.contains("\nMode: ") => yes(),
             Self::Ready => None,
-            // A server that refuses the four-letter word still counts as alive.
+            // A server that rejects the command as not whitelisted has still responded, so it counts as alive.
             Self::Live | Self::Startup => match response == "imok" || response.contains("not in the whitelist") {
                 true => yes(),
                 false => None,
@@ -115,7 +115,7 @@ impl Health {
             Ok(text) => (text, ExitCode::SUCCESS),
             Err(failure) => (failure.text, ExitCode::from(failure.code)),
         };
-        // Ignore errors: a closed output must not change the exit code.
+        // Ignore write errors, so that a closed output stream does not change the exit code.
         let _ = writeln!(io::stdout(), "{text}");
         code
     }
@@ -150,8 +150,8 @@ impl Health {
             let answered = ask.send(server, request);
             answered.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
         };
-        // Try HTTP first. A client port responds by closing the connection; if that happens, fall back to a four-letter
-        // word.
+        // Try HTTP first. If this is ZooKeeper's client port, the server closes the connection; in that case, send a
+        // four-letter command instead.
         if let Ok(response) = send(&format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n"))
             && let Some(answer) = self.question.by_page(&response)
         {

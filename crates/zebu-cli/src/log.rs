@@ -1,4 +1,4 @@
-//! The server's log on standard error.
+//! Writes the server's log messages to standard error.
 //!
 //! A separate thread writes the log, so a full disk or a slow reader never blocks threads that serve clients. Lines are
 //! dropped if the buffer is full or writing fails. As soon as writing works again, the number of dropped lines is
@@ -63,8 +63,8 @@ impl Log {
             queue,
             lines,
             set_filter: Arc::new(move |filter| {
-                // Ignore errors: this fails only if the subscriber is gone, and the subscriber lives until the process
-                // exits.
+                // Ignore errors: this call fails only if the `tracing` subscriber has been dropped, and the subscriber
+                // lives until the process exits.
                 let _ = handle.reload(filter);
             }),
         };
@@ -111,7 +111,7 @@ fn filter(level: Option<LevelFilter>) -> EnvFilter {
     always.fold(filter, EnvFilter::add_directive)
 }
 
-/// The buffer between the threads that log lines and the thread that writes them.
+/// A buffer that passes log lines from the threads that produce them to the writer thread.
 #[derive(Default)]
 struct Queue {
     state: Mutex<State>,
@@ -140,8 +140,9 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many lines were dropped
-    /// after these because the buffer was full. Calling this also signals that the previous batch has been written.
+    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns the number of further lines
+    /// that were dropped because the buffer was full. Each call also signals that the lines from the previous call have
+    /// been written.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut state = self.state.lock();
         state.is_writing = false;
@@ -211,8 +212,8 @@ impl<W: Write> Output<W> {
         }
     }
 
-    /// Writes `lines`. When writing works again after a failure, returns the number of lost lines, so that the caller
-    /// can log it.
+    /// Writes `lines`. If this is the first successful write after a failure, returns the number of lost lines so that
+    /// the caller can log it.
     fn write(&mut self, lines: &[u8]) -> Option<u64> {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let begun = if self.is_cut { self.to.write_all(b"\n") } else { Ok(()) };

@@ -18,9 +18,10 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// The memory allocator. mimalloc is fast and wastes little memory for a server's workload: many long-lived allocations
-/// from several threads. The `no_thp` feature turns off huge pages. With them, each thread touched a whole huge page,
-/// so an idle server used 10 MB instead of 1 MB and was no faster under load.
+/// The memory allocator. mimalloc is fast and wastes little memory on a server's workload, which consists of many
+/// long-lived allocations from several threads. Its `no_thp` feature turns off transparent huge pages. When they were
+/// on, each thread occupied a whole huge page, so an idle server used 10 MB instead of 1 MB and was no faster under
+/// load.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -53,7 +53,7 @@ impl Purge {
         match purge(&self.log_dir, data_dir, self.count as usize, &mut io::stdout()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                // Ignore errors, because the exit code reports the failure as well.
+                // Ignore any error from printing the message, because the exit code also reports the failure.
                 let _ = writeln!(io::stderr(), "error: {error}");
                 ExitCode::FAILURE
             }
@@ -90,20 +90,21 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
         }
     }
     for path in &plan.old {
-        // Stop if a retained snapshot has disappeared: the server is replacing its data, and may need one of the old
-        // files.
+        // Stop if a snapshot that should be kept has disappeared. That means the server is replacing its data, and it
+        // may need one of the files that were about to be deleted.
         if !plan.kept.iter().all(|kept| kept.exists()) {
             return Ok(());
         }
-        // Recheck the modification time, because the server may have written a new file with this name since the plan
-        // was made.
+        // Check the modification time again. The server may have written a new file with this name after the file was
+        // selected for deletion.
         let changed = modified(path)?;
         if let Some(oldest) = plan.kept.last()
             && changed > modified(oldest)?
         {
             continue;
         }
-        // Ignore errors: a closed output must not prevent the deletion. The message matches Java ZooKeeper's.
+        // Print the same message as Java ZooKeeper. Ignore write errors, so that a closed output stream does not
+        // prevent the deletion.
         let written_ms = changed.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_millis());
         let written = date(written_ms.try_into().unwrap_or(0), &TimeZone::system(), date::MEDIUM);
         let _ = writeln!(out, "Removing file: {written}\t{}", path.display());
@@ -169,8 +170,8 @@ impl Plan {
         };
         let written = modified(&oldest.path)?;
         let old_snapshots = snapshots.iter().rev().filter(|snapshot| snapshot.zxid < oldest.zxid);
-        // Keep the last log file that begins before the snapshot, because it may also contain transactions from after
-        // the snapshot.
+        // Keep the newest log file that starts before the snapshot was taken, because it may also contain transactions
+        // that are newer than the snapshot.
         let needed = logs.iter().rposition(|log| log.first <= oldest.zxid).unwrap_or(0);
         let old_logs = logs.iter().take(needed).map(|log| &log.path);
         let mut old = Vec::new();
@@ -297,8 +298,8 @@ mod tests {
         assert_eq!(directory.purged(3).len(), 6);
     }
 
-    /// A server that has just received a new leader's tree may not have removed its older snapshots yet, and those can
-    /// have higher numbers.
+    /// A server that has just received a full tree from a new leader may not have deleted its older snapshots yet.
+    /// Those can have higher zxids in their file names than the new snapshot.
     #[test]
     fn recently_written_snapshot_is_kept_whatever_its_number() {
         let directory = Directory::new(&[1, 3, 5, 7, 9], &[]);

@@ -7,12 +7,12 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-/// Minimum average upload rate for a request body, in bytes per second. In total, the server waits as long as the bytes
-/// received so far would take at this rate, plus the timeout for one chunk. Without a minimum, a client trickling
-/// single bytes could hold its connection forever.
+/// Minimum average upload rate for a request body, in bytes per second. The total time allowed is the time needed to
+/// send the bytes received so far at this rate, plus the timeout for one chunk. Without a minimum rate, a client could
+/// hold its connection forever by sending one byte at a time.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
-/// A request body. The server reads only as much of it as the service asks for.
+/// A request body. It is read from the socket on demand, as the request handler consumes it.
 #[derive(Debug)]
 pub struct Body {
     source: Source,

@@ -20,7 +20,7 @@ use crate::response::Outgoing;
 use crate::watched::Watched;
 use crate::{Body, HeaderValue, Request, Response, StatusCode, header};
 
-/// Maximum size of a request head, and also the size of a connection's buffers.
+/// Maximum size in bytes of a request line plus its headers. Also the size of each connection's buffers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 /// Maximum number of header fields in a request.
 const FIELDS_MAX: usize = 100;
@@ -42,7 +42,8 @@ pub(crate) async fn run(port: Arc<Port>, socket: TcpStream, peer: SocketAddr, wa
             let mut first = [0; 5];
             let peeked = timeout(port.limits.request_time, socket.peek(&mut first)).await;
             let Ok(Ok(count @ 1..)) = peeked else { return };
-            // No HTTP request begins like a TLS record, so even an incomplete record header is enough to recognize TLS.
+            // If the bytes received so far could be the start of a TLS record header, assume TLS. No HTTP request
+            // starts that way.
             match looks_like_tls(&first[..count]).unwrap_or(true) {
                 true => client.secure(socket, tls).await,
                 false => {
@@ -147,8 +148,8 @@ impl Client {
     }
 }
 
-/// Returns the error response for a client that half-closed its connection, sent when the service takes too long to
-/// answer.
+/// Returns the error response that is sent if a client has closed its sending side and the request then takes too long
+/// to handle.
 fn too_late() -> Response {
     Response::text(
         StatusCode::SERVICE_UNAVAILABLE,

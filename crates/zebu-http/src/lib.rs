@@ -29,13 +29,14 @@ use std::pin::Pin;
 
 /// Answers the requests that arrive on a port.
 pub trait Service: Send + Sync + 'static {
-    /// Answers a request. For a request without a body, the future is dropped when the connection breaks, or
-    /// [`Limits::half_closed_time`] after the client closes its side. For a request with a body, the future runs to
-    /// completion.
+    /// Handles a request and produces its response. If the request has no body, the future is cancelled when the
+    /// connection breaks, or once [`Limits::half_closed_time`] has passed since the client closed its sending side. If
+    /// the request has a body, the future always runs to completion.
     fn answer(&self, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 
-    /// Returns whether a connection may use this file descriptor. If not, the new connection either evicts the
-    /// longest-idle connection or is closed immediately. By default, all descriptors are allowed.
+    /// Returns whether a new connection may keep the file descriptor that it was given. If not, the server closes
+    /// either the connection that has been idle longest or the new connection itself. By default, all descriptors are
+    /// allowed.
     fn may_use(&self, _descriptor: RawFd) -> bool {
         true
     }

@@ -18,8 +18,8 @@ pub(crate) struct Paced<S> {
     stream: S,
     /// How long a write may stay blocked.
     stall_time: Duration,
-    /// Timer for a blocked write. Once the server has closed its side of the connection, the same timer limits how long
-    /// the client may take to close its side.
+    /// Times out a blocked write. After the server has closed its side of the connection, it instead limits how long
+    /// the server waits for the client to close the other side.
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the server has closed its side.
     is_shut: bool,
@@ -35,7 +35,8 @@ impl<S> Paced<S> {
         }
     }
 
-    /// Stops the timer after a successful write, and checks it while a write is blocked.
+    /// Cancels the write timeout if the write has completed. If the write is still blocked, returns an error once the
+    /// timeout expires.
     fn check<T>(&mut self, cx: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.timer = None;

@@ -21,10 +21,10 @@ use crate::{Service, connection};
 
 /// Time limit for sending [`BUSY`] to a client.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of [`BUSY`] responses in progress at the same time. Beyond this, excess connections are closed
-/// without a response.
+/// Maximum number of [`BUSY`] error responses being sent at the same time. Further connections that must be refused are
+/// closed without a response.
 const REFUSALS_MAX: usize = 256;
-/// Response sent to a client that connects while all of the port's connections are in use.
+/// Error response for a client that connects when the port has reached its connection limit.
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain\r\ncontent-length: 40\r\nretry-after: 1\r\nconnection: close\r\n\r\nToo many connections; please try again.\n";
 /// How long to pause after failing to accept a connection, for example because the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -59,16 +59,19 @@ impl Protection {
     }
 }
 
-/// Limits on a port's connections. In addition, a request head is limited to 64 KiB and 100 header fields.
+/// Limits on a port's connections. There are also fixed limits: a request's headers may take up at most 64 KiB and
+/// contain at most 100 fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Maximum number of open connections. At the limit, a new connection evicts the one that has waited longest for a
-    /// request. If none has waited at least `request_time_min`, the new connection is refused with status 503.
+    /// Maximum number of open connections. At the limit, the server makes room for a new connection by closing the one
+    /// that has been idle longest. If no connection has been idle for at least `request_time_min`, the new one is
+    /// refused with status 503.
     pub connections_max: usize,
-    /// Time limit for receiving a request head, measured from when the connection opens or from the previous response.
-    /// The TLS handshake has a separate limit of the same length.
+    /// Time limit for receiving a request's headers, measured from when the connection opens or from the previous
+    /// response. The TLS handshake has a separate time limit of the same length.
     pub request_time: Duration,
-    /// Minimum time a client is given to send a request head, even if all connections are in use.
+    /// Minimum time that a client gets to send its request headers before its connection may be closed to make room for
+    /// a new one.
     pub request_time_min: Duration,
     /// Timeout for receiving the next chunk of a request body, and for the client to read the next chunk of a response.
     pub portion_time: Duration,
@@ -207,7 +210,8 @@ impl Connections {
     }
 
     fn refuse(&mut self, port: &Port, socket: TcpStream) {
-        // Respond only on plaintext ports. On other ports, the client may expect a TLS handshake first.
+        // Send the error response only on plaintext ports. On a port that accepts TLS, the client may expect a TLS
+        // handshake first.
         if matches!(port.protection, Protection::PlainText) && self.refusals.len() < REFUSALS_MAX {
             let mut stream = Paced::new(socket, REFUSAL_TIME);
             self.refusals.spawn(async move {

@@ -48,8 +48,8 @@ impl Response {
             .with_content(Content::Whole(content.into()))
     }
 
-    /// Creates a response without content. Sets `X-Content-Type-Options: nosniff`, so that browsers do not guess the
-    /// type of content that is added later.
+    /// Creates a response with an empty body. Sets `X-Content-Type-Options: nosniff`, so that browsers do not guess the
+    /// content type if a body is added later.
     #[must_use]
     pub fn empty(status: StatusCode) -> Self {
         let headers = HeaderMap::from_iter([(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))]);
@@ -98,8 +98,8 @@ impl Body for Outgoing {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.content {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            // Split the content into chunks. The connection counts as idle once the last chunk is buffered, so with one
-            // large chunk it would look idle while most of the content is still unsent.
+            // Send the body in small chunks. A connection counts as idle as soon as its last chunk has been buffered.
+            // With one large chunk, it would look idle while most of the body was still unsent.
             Content::Whole(bytes) => {
                 let length = bytes.len().min(PORTION_BYTES);
                 Poll::Ready(Some(Ok(Frame::data(bytes.split_to(length)))))

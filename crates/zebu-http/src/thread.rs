@@ -18,8 +18,8 @@ const BLOCKING_THREADS_MAX: usize = 16;
 /// How long an idle thread in the blocking pool is kept alive.
 const BLOCKING_THREAD_IDLE: Duration = Duration::from_secs(10);
 
-/// A thread that serves HTTP ports. Dropping it closes all ports and connections, then waits for the thread and any
-/// blocking service work to finish.
+/// A thread that serves HTTP ports. Dropping this value closes all ports and connections. It then waits for the thread,
+/// and for any blocking tasks that request handlers have started.
 pub struct HttpThread {
     /// Sends new ports to the thread. `None` after the thread has been asked to stop.
     ports: Option<mpsc::UnboundedSender<(Arc<Port>, tokio::net::TcpListener)>>,
@@ -101,8 +101,8 @@ fn run(runtime: &Runtime, mut ports: mpsc::UnboundedReceiver<(Arc<Port>, tokio::
             open.spawn(port::run(port, listener, stopped.clone()));
         }
         drop(stop);
-        // Close all connections before the runtime waits for blocking work, so that any thread streaming a response
-        // sees its connection close and stops.
+        // Close all connections before the runtime waits for its blocking tasks. A task that is streaming a response
+        // then sees its connection close, and stops.
         while open.join_next().await.is_some() {}
     });
 }

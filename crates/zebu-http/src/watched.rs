@@ -14,7 +14,8 @@ use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Maximum number of bytes to read ahead while a request is being answered. These bytes belong to later requests.
+/// Maximum number of bytes to read from the socket while a request is being handled. Such bytes belong to pipelined
+/// requests that follow it.
 const AHEAD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream whose clones share one connection. Only the task that serves the connection uses the clones.

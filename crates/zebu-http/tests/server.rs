@@ -23,7 +23,7 @@ const SOON: Duration = Duration::from_millis(20);
 
 /// A test service. The request path selects its behaviour.
 struct Example {
-    /// Holds back the answers to `/wait`. Each permit that the test adds releases one answer.
+    /// A semaphore that blocks the responses to `/wait`. Each permit that the test adds releases one response.
     gate: Semaphore,
     /// Reports each request to `/wait`.
     waiting: Mutex<std::sync::mpsc::Sender<()>>,
@@ -94,7 +94,7 @@ struct Server {
     thread: HttpThread,
 }
 
-/// Returns limits that are reached only if the server is broken.
+/// Returns limits so generous that a test reaches them only if the server is broken.
 fn patient() -> Limits {
     Limits {
         connections_max: 64,

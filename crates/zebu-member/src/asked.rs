@@ -1,16 +1,16 @@
-//! Requests that the leader has not answered yet.
+//! Tracks the requests that this server has sent to the leader and that are still unanswered.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
 use zebu_proto::SessionId;
 use zebu_zab::LearnerId;
 
-/// Where the client that is waiting for the leader's answer is connected.
+/// Identifies who is waiting for the leader's answer: a client of this server, or a client of one of its observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AskedBy {
     /// A client of this server.
     Here,
-    /// A client of an observer attached to this server.
+    /// A client of an observer that replicates from this server.
     Observer(LearnerId),
 }
 
@@ -19,8 +19,8 @@ pub(crate) enum AskedBy {
 pub(crate) struct Asked {
     /// Clients waiting for syncs, oldest first. The leader answers syncs in the order they were sent.
     syncs: VecDeque<AskedBy>,
-    /// Clients that are waiting for the leader to confirm their sessions. The leader's answers for different sessions
-    /// can arrive in any order.
+    /// Reconnecting clients that are waiting for the leader to confirm that their sessions still exist. The answers for
+    /// different sessions can arrive in any order.
     revalidations: BTreeMap<SessionId, VecDeque<AskedBy>>,
 }
 
@@ -59,8 +59,9 @@ impl Asked {
         by
     }
 
-    /// Returns whether a local client is still waiting for the leader to confirm this session. If it is still waiting
-    /// right after an answer has arrived, it has reconnected and caused a second REVALIDATE request.
+    /// Returns whether a client of this server is waiting for the leader to confirm that this session exists. If this
+    /// is still true right after the leader has answered, the client has reconnected in the meantime, and a second
+    /// REVALIDATE request is pending.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

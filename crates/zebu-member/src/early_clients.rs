@@ -13,7 +13,8 @@ use zebu_proto::Millis;
 /// disconnects them so that they try other servers.
 const PATIENCE_MS: u64 = 1000;
 
-/// Clients waiting for a leader, and the deadline for their wait.
+/// The clients that connected while there was no leader, and the time at which they are disconnected if there is still
+/// none.
 pub(crate) struct EarlyClients<C> {
     waiting: BTreeMap<ConnId, (C, PendingConnect)>,
     until: Millis,
@@ -28,7 +29,8 @@ impl<C: Connection> EarlyClients<C> {
         }
     }
 
-    /// Starts the waiting period when the server loses its leader.
+    /// Starts the period during which new clients are kept waiting for a leader. Called when the server loses its
+    /// leader.
     pub(crate) const fn leader_lost(&mut self, now: Millis) {
         self.until = now.plus(PATIENCE_MS);
     }
@@ -38,7 +40,8 @@ impl<C: Connection> EarlyClients<C> {
         (!self.waiting.is_empty()).then_some(self.until)
     }
 
-    /// Adds a client to the list. Returns `false` if the waiting period is over.
+    /// Keeps a client waiting until there is a leader. Returns `false` if the server has already been without a leader
+    /// for too long.
     pub(crate) fn add(&mut self, conn: &C, request: &PendingConnect, now: Millis) -> bool {
         let may_wait = now < self.until;
         if may_wait {

@@ -3,38 +3,41 @@
 /// A fault that the simulator can inject into a member. Available only with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A leader that was stalled steps down without first proposing its prepared transactions.
+    /// A leader that was stalled steps down without first proposing the transactions that it has already created.
     ProposesLate,
-    /// A leader answers a sync before its quorum has confirmed that it still leads.
+    /// A leader answers a `sync` request before a quorum has confirmed that it is still the leader.
     AnswersSyncUnconfirmed,
-    /// A leader lets a client resume its session on a learner while an earlier request from the session is still in
-    /// flight.
+    /// A leader lets a client resume its session on a follower or observer while an earlier request from that session
+    /// is still in flight.
     RevalidatesEarly,
     /// A leader accepts requests from learners while it is handing over its leadership.
     TakesRequestsAtTheEnd,
-    /// An observer without a log votes or becomes leader, even though part of its history exists only in memory.
+    /// An observer that writes no transaction log votes or becomes leader, even though some of its transactions exist
+    /// only in memory.
     VouchesForMemory,
     /// A leader that steps down closes its connections before it has sent the last commits.
     EndsLinksUnflushed,
-    /// A leader disconnects learners that take a long time to receive a tree.
+    /// A leader disconnects followers and observers that take a long time to download a full copy of the tree.
     IgnoresTransfers,
-    /// A follower forwards a late write from an observer, although the client has already moved to another server.
+    /// A follower forwards a delayed write from an observer to the leader, although the client that sent it has already
+    /// moved to another server.
     PassesOnLateWrites,
     /// An observer that has not been logging becomes a voter and resumes logging, which leaves a gap in its log.
     LogsAfterGap,
-    /// A learner acknowledges the leader's history before the history is durable.
+    /// A follower or observer acknowledges the transactions that it received while syncing with the leader before they
+    /// are durable.
     AcknowledgesEarly,
-    /// A server reloads its history from disk whenever a role ends. This should be harmless, provided the reload yields
-    /// the correct history.
+    /// A server reloads its data from disk whenever it stops leading, following or observing. This should be harmless,
+    /// provided that reloading works correctly.
     ReadsAgain,
     /// After its own process was paused, a server wrongly concludes that its clients and the other servers were silent
     /// during the pause.
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// A server discards a proposed configuration that is not in its log, but fails to revert to the newest
-    /// configuration in its history.
+    /// A server discards a proposed ensemble configuration that is not in its log, but does not revert to the newest
+    /// configuration that it has logged.
     ForgetsLoggedConfig,
-    /// A follower always asks to be woken again immediately, even if no work is due.
+    /// A follower always sets its next wake-up time to now, even if it has no work to do.
     WakesForNothing,
 }

@@ -1,4 +1,5 @@
-//! Changes to the on-disk history other than log appends: truncation, installing a leader's tree, and snapshots.
+//! Changes to a server's files other than appending to the log: truncating the log, saving a tree received from the
+//! leader, and taking snapshots.
 
 use zebu_node::{Host, Stopped};
 use zebu_proto::Zxid;
@@ -8,20 +9,21 @@ use crate::member::Member;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
-    /// Returns whether the disk will hold the tree's complete state once all logged transactions are durable. If not,
-    /// unfinished snapshots must be abandoned.
+    /// Returns whether the in-memory tree can be fully restored from disk once all pending log writes are durable. If
+    /// not, any snapshot in progress must be abandoned.
     pub const fn has_complete_log(&self) -> bool {
         self.node.is_from_disk() && !self.is_disk_behind
     }
 
-    /// Returns whether a snapshot may begin. A server that may have lost data must not take snapshots: after a restart,
-    /// its data would look complete and it would vote.
+    /// Returns whether this server may start a snapshot. A server that may have lost data must not take one. Otherwise,
+    /// its data would look complete after a restart, and it would vote in elections.
     pub const fn may_snapshot(&self) -> bool {
         self.has_complete_log() && self.peer.is_trusted()
     }
 
-    /// Reloads the history from disk and resumes logging where it ends. If `truncate_after` is given, first removes all
-    /// later transactions from the log. Returns the most recent part of the history.
+    /// Reloads the server's data from disk, and resumes logging after the last transaction found there. If
+    /// `truncate_after` is given, first removes all transactions after that zxid from the log. Returns the most recent
+    /// transactions.
     pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
         out.release_files();
         if let Some(last) = truncate_after {
@@ -30,7 +32,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // Transactions that were only in memory are lost. Read the epoch of the remaining history from disk.
+            // The reload dropped the transactions that were only in memory. The data on disk may belong to an older
+            // epoch, so read the epoch from disk too.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }
@@ -53,7 +56,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Records that the in-memory tree and the files on disk agree again, with `last` as the final transaction.
+    /// Resumes logging, and records that the in-memory tree matches the files on disk again. `last` is the last
+    /// transaction in both.
     fn continue_log(&mut self, out: &mut O, last: Zxid) {
         out.resume_files(last);
         self.node.log_ends_with(last);

@@ -1,4 +1,4 @@
-//! The leader's work: proposing transactions and answering requests from learners.
+//! The leader's work: proposing transactions and answering requests from learners (followers and observers).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -16,10 +16,12 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Leader state.
 #[derive(Debug, Default)]
 pub(crate) struct Leading {
-    /// Syncs that are waiting for the quorum to confirm that this server is still the leader, oldest first.
+    /// Pending `sync` requests, oldest first. Each is waiting for a quorum to confirm that this server is still the
+    /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
     next_sync: u64,
-    /// Value of `Leader::membership_number` when the membership was last passed to the `Node`. Used to detect changes.
+    /// The value of `Leader::membership_number` when the `Node` was last told about the ensemble's membership. A
+    /// different value means that the membership has changed.
     pub(crate) known_membership: Option<u64>,
 }
 
@@ -28,7 +30,8 @@ impl Leading {
         self.syncs.len()
     }
 
-    /// Returns whether a learner is still waiting for the answer to a REVALIDATE request.
+    /// Returns whether a learner is still waiting for the answer to a REVALIDATE request, which asks whether a session
+    /// exists.
     fn is_revalidating(&self, id: LearnerId) -> bool {
         let mut askers = self.syncs.iter().map(|(_, asker)| asker);
         askers.any(|asker| matches!(asker, SyncFor::Revalidation { learner, .. } if *learner == id))
@@ -42,8 +45,8 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// A learner's REVALIDATE request, which asks whether a reconnecting client's session exists. The answer is held
-    /// back until the sync completes.
+    /// A learner's REVALIDATE request, which asks whether a reconnecting client's session exists. Like a `sync`
+    /// request, it is answered only after a quorum has confirmed that this server is still the leader.
     Revalidation {
         learner: LearnerId,
         session: SessionId,
@@ -52,7 +55,7 @@ enum SyncFor {
 }
 
 impl<O: Outside> Member<O> {
-    /// Proposes all prepared transactions that have not been proposed yet.
+    /// Sends the learners all transactions that this leader has created but not proposed yet.
     pub(crate) fn propose(&mut self, out: &mut O) -> Result<(), Stopped> {
         if self.node.role() != NodeRole::Leading {
             return Ok(());
@@ -67,8 +70,9 @@ impl<O: Outside> Member<O> {
                 txn: Bytes::copy_from_slice(txn),
             })
             .collect();
-        // Start all waiting syncs first, because a client's sync must take effect before its later requests. The syncs
-        // need not wait for the transactions proposed below, because no client has received a reply for those yet.
+        // Start all waiting `sync` requests before proposing, because a client's `sync` must take effect before its
+        // later requests. A `sync` need not wait for the transactions proposed below, because no client has been told
+        // their results yet.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }
@@ -142,7 +146,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    /// Handles a failure to open the learner port.
+    /// Handles a failure to open the port on which this server accepts learners.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -163,7 +167,7 @@ impl<O: Outside> Member<O> {
     pub fn learner_said(&mut self, out: &mut O, id: LearnerId, said: &[LearnerMessage<Bytes>]) -> Result<(), Stopped> {
         let is_ack = |message: &LearnerMessage<Bytes>| matches!(message, LearnerMessage::Ack { .. });
         for run in said.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
-            // The previous message may have caused the connection to be closed.
+            // Stop if handling an earlier message closed the connection to this learner.
             if !self.peer.has_learner(id) {
                 return Ok(());
             }
@@ -209,10 +213,10 @@ impl<O: Outside> Member<O> {
                 }
                 self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects))
             }
-            // A learner must not serve clients before it has received the history.
+            // A learner must not serve clients before it has caught up with the leader.
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_leading => {
-                // This server may have stopped leading because a reconfiguration named a different leader. In that case
-                // the learner is not at fault, so log a different reason.
+                // Choose the reason to log for disconnecting the learner. The learner is not at fault if this server
+                // has stopped leading because a reconfiguration chose a different leader.
                 let is_retired = has_history && self.peer.as_leader().is_some_and(Leader::is_retired);
                 let why = if is_retired {
                     RETIRED
@@ -246,7 +250,8 @@ impl<O: Outside> Member<O> {
                 Ok(())
             }
             LearnerMessage::Request { op, .. } if *op == OpCode::Sync.code() => {
-                // Propose the learner's earlier requests first.
+                // Propose pending transactions first, so that the `sync` covers the writes that this learner forwarded
+                // before it.
                 self.propose(out)?;
                 self.sync(out, SyncFor::Learner(id))
             }
@@ -277,12 +282,12 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    // Carries out an effect that the `Peer` requested while this server is the leader.
+    // Performs an action that the replication state machine (`Peer`) has requested while this server is the leader.
 
     pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {
-            // This server was an observer without a log, and found out only during the election that it is now a voter.
-            // It must step down, because part of its history is not on disk.
+            // This server was an observer that wrote no transaction log, and learned only during the election that it
+            // is now a voter. It must step down, because some of its transactions are not on disk.
             LeaderEffect::SaveAcceptedEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it was elected for a history of which its disk lacks a part", effects);

@@ -1,4 +1,5 @@
-//! The learner's work: receiving the leader's history, and forwarding client requests to the leader.
+//! The work of a learner (a follower or observer): receiving transactions from the leader, and forwarding client
+//! requests to it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -16,17 +17,18 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// Learner state. `R` is what the host program needs in order to save a tree received from the leader to disk.
+/// The state of a follower or observer. `R` holds whatever the program that embeds this crate needs to save a tree
+/// received from the leader.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
     connection: u64,
     /// Requests that the leader has not answered yet.
     pub(crate) asked: Asked,
-    /// Sessions that were active on this follower's observers since the last report to the leader, with their timeouts
-    /// in milliseconds.
+    /// Sessions that this follower's observers have reported as active, with their timeouts in milliseconds. They have
+    /// not been reported to the leader yet.
     pub(crate) heard_by_observers: BTreeMap<SessionId, i32>,
-    /// What the host program needs in order to save a tree received from the leader. Kept until the tree is on disk.
+    /// The data needed to save a tree received from the leader. It is kept until the tree is on disk.
     received: Option<R>,
 }
 
@@ -57,8 +59,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether `connection` is the current connection to the leader. Returns `false` for an earlier connection,
-    /// or if this server is shutting down and already ignoring its leader.
+    /// Returns whether `connection` is the current connection to the leader. Always returns `false` once this server
+    /// has begun to ignore its leader during shutdown.
     pub fn is_connection(&self, connection: u64) -> bool {
         let has_left = self.ending.is_some_and(|ending| ending.has_left);
         matches!(&self.duty, Duty::Learning(learning) if learning.connection == connection) && !has_left
@@ -97,7 +99,7 @@ impl<O: Outside> Member<O> {
         connection: u64,
         said: Vec<LeaderMessage<Bytes>>,
     ) -> Result<(), Stopped> {
-        // Pass consecutive proposals and commits to the peer in one batch.
+        // Pass consecutive proposals and commits to the replication state machine (`Peer`) in one batch.
         let mut run = Vec::with_capacity(said.len());
         for message in said {
             let config = config_text(&message);
@@ -135,8 +137,8 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles any message other than an ordinary transaction. `config` is the serialized ensemble configuration, if
-    /// the message contains one.
+    /// Handles a message from the leader that does not carry an ordinary transaction. `config` is the serialized
+    /// ensemble configuration, if the message contains one.
     fn leader_answered(
         &mut self,
         out: &mut O,
@@ -191,7 +193,8 @@ impl<O: Outside> Member<O> {
         if let Duty::Learning(learning) = &mut self.duty {
             learning.received = Some(received);
         }
-        // A Java leader's tree may already contain changes from later transactions.
+        // A Java leader serializes its tree while writes continue, so the tree may already contain changes from
+        // transactions after `zxid`.
         self.replace_tree(out, tree, true);
         self.ask_peer(out, |peer, now, effects| peer.snapshot_loaded(zxid, now, effects))
     }
@@ -202,7 +205,8 @@ impl<O: Outside> Member<O> {
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
     }
 
-    // Carries out an effect that the `Peer` requested while this server is a learner.
+    // Performs an action that the replication state machine (`Peer`) has requested while this server is a follower or
+    // observer.
 
     pub(crate) fn learn(&mut self, out: &mut O, effect: LearnerEffect) -> Result<(), Stopped> {
         match effect {
@@ -212,17 +216,17 @@ impl<O: Outside> Member<O> {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
-            // This server is about to acknowledge the leader's history. If a pending reconfiguration makes this
-            // observer a voter, the acknowledgement counts towards the quorum. Step down instead, because part of the
-            // history is missing from the log.
+            // This observer is about to acknowledge that it has stored the leader's transactions, but some of them are
+            // not in its log. A reconfiguration is making it a voter, so the acknowledgement would count towards the
+            // quorum. It must give up its role instead.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it is to vote, and its disk lacks a part of the history", effects);
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
-                // Do not save the epoch if the history on disk is incomplete. After a restart, the server would wrongly
-                // claim to have the epoch's whole history.
+                // Do not save the epoch if some transactions exist only in memory. After a restart, the saved epoch
+                // would wrongly imply that this server still has all the transactions that it received from the leader.
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
@@ -241,8 +245,8 @@ impl<O: Outside> Member<O> {
                 }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The host program receives the new tree and reports when it is complete. Drop the old tree now to save
-            // memory; it is reloaded from disk if the connection breaks.
+            // The leader is sending a full tree. The program that embeds this crate receives it and reports when it is
+            // complete. Drop the old tree now to save memory; it is reloaded from disk if the connection breaks.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
                 self.replace_tree(out, Tree::new(settings), false);
@@ -269,7 +273,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // This server is no longer looking for a server to sync from.
+                // This server has found a leader or follower to replicate from, so clear the time at which it began
+                // looking for one.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);
@@ -339,9 +344,10 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // The client has reconnected since this REVALIDATE was sent, and must wait for the answer to the newer one.
-            // Otherwise, its writes could reach the leader ahead of that REVALIDATE. If the client had moved to another
-            // server by then, the leader would mistake these stale writes for new ones.
+            // The client has reconnected, so a second REVALIDATE request for its session is pending. Keep the client
+            // waiting until that one is answered. Otherwise, its writes could reach the leader before the second
+            // request does. If the client had moved to another server by then, the leader would mistake these stale
+            // writes for new ones.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()
@@ -356,7 +362,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Handles the leader's answer to the oldest sync.
+    /// Handles the leader's answer to the oldest pending `sync` request.
     fn sync_answered(&mut self, out: &mut O) {
         let Duty::Learning(learning) = &mut self.duty else {
             return;

@@ -23,9 +23,9 @@ use crate::settling::{Looking, Settling};
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
-/// Minimum time between leadership handovers while the disk stays nearly full, in milliseconds. If the same server is
-/// re-elected, handing over again would not help: either the other servers cannot form a quorum without it, or their
-/// disks are full too.
+/// Minimum time, in milliseconds, before a leader whose disk is still nearly full tries again to hand over its
+/// leadership. If it was re-elected after the first attempt, trying again at once would not help: either the other
+/// servers cannot form a quorum without it, or their disks are full too.
 const MAKE_WAY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
@@ -44,7 +44,8 @@ pub struct MemberConfig {
     pub leader_serves: bool,
     /// `readonlymode.enabled`: a server without a leader serves read-only clients.
     pub read_only_mode: bool,
-    /// `observerMasterPort`: if set, observers sync from followers, which accept them on this port.
+    /// `observerMasterPort`: if set, observers replicate from followers instead of the leader. Followers listen for
+    /// observers on this port.
     pub observer_master_port: Option<u16>,
     /// How long an observer tries to connect to followers before falling back to the leader, in milliseconds.
     pub master_patience_ms: u64,
@@ -52,24 +53,26 @@ pub struct MemberConfig {
     pub observer_election_delay_ms: u64,
     /// `observer.reconnectDelayMs`.
     pub observer_reconnect_delay_ms: u64,
-    /// Maximum backlog, in bytes, of transactions waiting to be written to this server's disk while the other servers
-    /// commit without it.
+    /// Maximum total size, in bytes, of the transactions waiting to be written to this server's log. This backlog grows
+    /// when the disk is slow and the other servers form a quorum without this one.
     pub unlogged_bytes_max: usize,
-    /// Whether this server has ever been in a committed ensemble configuration. Until it has, it keeps its original
-    /// configuration files, which are its only source for the addresses to listen on and the servers to contact.
+    /// Whether any committed ensemble configuration has ever included this server. Until one does, the server keeps its
+    /// original configuration files. Only those files tell it which addresses to listen on and which servers to
+    /// contact.
     pub was_member: bool,
 }
 
-/// An ensemble member. See the crate documentation.
+/// One server of an ensemble. It coordinates client handling (`Node`) with elections and replication (`Peer`).
 pub struct Member<O: Outside> {
     pub(crate) config: MemberConfig,
     pub(crate) node: Node<Conn<O>>,
     /// Time of the next check for expired sessions.
     next_tick: Millis,
     pub(crate) peer: Peer,
-    /// The member's current activity (between roles, electing, leading or learning) and the state that goes with it.
+    /// What the server is currently doing, and the associated state. It may be between roles, electing a leader,
+    /// leading, or replicating from a leader.
     pub(crate) duty: Duty<O>,
-    /// Effects requested by the peer that have not been carried out yet.
+    /// Actions that the replication state machine (`Peer`) has requested and that have not been performed yet.
     effects: VecDeque<Effect>,
     /// An empty list, kept to reuse its memory.
     spare: Vec<Effect>,
@@ -89,7 +92,7 @@ pub struct Member<O: Outside> {
     pub(crate) connections: u64,
     /// Set while the server is shutting down, during which it takes no part in elections.
     pub(crate) ending: Option<Ending>,
-    /// Whether clients have connected, disconnected or sent requests since the last call to `turn`.
+    /// Whether any client has connected, disconnected or sent a request since the last call to `Member::turn`.
     hears_clients: bool,
     /// Time at which this server last handed over its leadership because its disk was nearly full.
     pub(crate) made_way_at: Option<Millis>,
@@ -101,19 +104,22 @@ pub struct Member<O: Outside> {
 /// State of a member that is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ending {
-    /// Time at which a learner stops listening to its leader, even if clients are still waiting for answers.
+    /// Deadline after which a learner that is shutting down ignores its leader, even if its clients are still waiting
+    /// for replies.
     leaves_by: Millis,
-    /// Whether this learner has stopped listening to its leader, and so receives no more transactions to log.
+    /// Whether this learner has begun to ignore its leader as part of shutting down. It then receives no more
+    /// transactions to log.
     pub(crate) has_left: bool,
 }
 
 /// What a member is currently doing, with the state for that activity.
 pub(crate) enum Duty<O: Outside> {
-    /// The previous role has ended. The member finishes writing its log before looking for a leader.
+    /// The server has stopped leading, following or observing. It finishes writing its log before it looks for a new
+    /// leader.
     Settling(Settling),
     /// The member is looking for a leader.
     Looking(Looking),
-    /// The member is the leader, or has been elected and is waiting for its quorum.
+    /// The server is the leader, or has been elected and is waiting for a quorum of followers to join it.
     Leading(Leading),
     /// The member is following or observing a leader, or is connecting to one.
     Learning(Learning<O::ReceivedTree>),
@@ -154,13 +160,13 @@ impl<O: Outside> Member<O> {
         self.fault = Some(fault);
     }
 
-    /// Returns the peer, for injecting faults into it.
+    /// Gives mutable access to the `Peer`, so that the simulator can inject faults into it.
     #[cfg(feature = "faults")]
     pub const fn peer_mut(&mut self) -> &mut Peer {
         &mut self.peer
     }
 
-    /// Returns the node, for injecting requests that belong to no connection.
+    /// Gives mutable access to the `Node`, so that the simulator can inject requests without a client connection.
     #[cfg(feature = "faults")]
     pub const fn node_mut(&mut self) -> &mut Node<Conn<O>> {
         &mut self.node
@@ -212,7 +218,8 @@ impl<O: Outside> Member<O> {
         self.role
     }
 
-    /// Returns the number of syncs that are waiting for the quorum to confirm that this server is still the leader.
+    /// Returns the number of `sync` requests that are waiting for a quorum to confirm that this server is still the
+    /// leader.
     pub fn pending_syncs(&self) -> usize {
         match &self.duty {
             Duty::Leading(leading) => leading.pending_syncs(),
@@ -241,7 +248,7 @@ impl<O: Outside> Member<O> {
             Duty::Looking(looking) => looking.read_only_at,
             Duty::Leading(_) | Duty::Learning(_) => None,
         };
-        // Keep this function cheap, because it runs several times for each call to `turn`.
+        // Keep this function cheap, because it runs several times for each call to `Member::turn`.
         let first = |one: Option<Millis>, other: Option<Millis>| match (one, other) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
@@ -267,7 +274,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Handles requests from a client that has a session. See [`Node::requests`].
+    /// Passes requests from a client with an established session to [`Node::requests`].
     pub fn requests(&mut self, out: &mut O, requests: &ClientRequests, now: Now) {
         self.hears_clients = true;
         let node = &mut self.node;
@@ -284,8 +291,9 @@ impl<O: Outside> Member<O> {
         out.host().forget_watches(conn);
     }
 
-    /// Carries out one step of restoring a snapshot, which replaces the current tree. See [`Node::restore`]. A leader
-    /// that is handing over its leadership refuses changes, because it may step down before they complete.
+    /// Passes one step of a snapshot restore, which replaces the current tree, to [`Node::restore`]. A leader that is
+    /// handing over its leadership refuses every step except `RestoreStep::End`, because it may step down before the
+    /// step completes.
     pub fn restore(&mut self, out: &mut O, step: RestoreStep, now: Now) -> Option<Zxid> {
         let is_handing_over = self.peer.as_leader().is_some_and(Leader::is_handing_over);
         if is_handing_over && !matches!(step, RestoreStep::End) {
@@ -311,8 +319,8 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
     }
 
-    /// Handles the result of a background log read for a learner. `part` holds the transactions that were read, or is
-    /// `None` if the log does not contain the requested ones.
+    /// Handles the result of reading this server's log in the background to bring a learner up to date. `part` holds
+    /// the transactions that were read, or is `None` if the log does not contain the requested transactions.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -333,8 +341,8 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, notification.change) {
             self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
         }
-        // Do not answer election notifications while between roles. The answer would still report the previous role, so
-        // other servers might vote for the previous leader again.
+        // Do not answer election notifications after one role has ended and before the next election has started. The
+        // answer would still report the old role, so other servers might vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }
@@ -367,8 +375,8 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles the decision of the oracle (`oraclePath`), the tie-breaker that lets one server of a two-server ensemble
-    /// lead alone. See [`Peer::oracle_said`].
+    /// Handles a decision from the oracle (`oraclePath`) by passing it to [`Peer::oracle_said`]. The oracle is an
+    /// external tie-breaker that lets one server of a two-server ensemble lead alone.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
@@ -432,8 +440,8 @@ impl<O: Outside> Member<O> {
             self.note_transfers(out, now);
             self.turn_early_clients_away(out, now);
             self.read_only_if_due(out, now);
-            // After a long stall, a leader may discover here that it is no longer the leader. In that case, the code
-            // below does not expire any sessions.
+            // After a long stall, a leader may discover in this call that it has lost its leadership. Doing this first
+            // keeps the code below from expiring sessions in that case.
             self.ask_peer(out, Peer::tick)?;
         }
         #[cfg(feature = "faults")]
@@ -446,8 +454,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Injected fault: runs every tick that was missed during a pause. Sessions then expire although their clients may
-    /// have been active.
+    /// Injected fault: runs every timer tick that was missed while the process was paused. Sessions then expire
+    /// although their clients may have been active.
     #[cfg(feature = "faults")]
     fn tick_each(&mut self, host: &mut O::Host) {
         let now = host.now();
@@ -459,8 +467,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Keeps connections from timing out while they transfer a tree. A transfer may take longer than `initLimit`, as
-    /// long as it makes progress.
+    /// Keeps a connection between servers from timing out while a full tree is being sent over it. The transfer may
+    /// take longer than `initLimit`, as long as it makes progress.
     fn note_transfers(&mut self, out: &mut O, now: Millis) {
         let learners = out.take_receiving_learners();
         if self.has(Fault::IgnoresTransfers) {
@@ -493,8 +501,8 @@ impl<O: Outside> Member<O> {
         self.node.commit_all(out.host(), may_snapshot)
     }
 
-    /// Passes an event to the peer, and carries out the effects that the peer requests. First proposes all prepared
-    /// transactions, because the event may end the current role.
+    /// Passes an event to the replication state machine (`Peer`), and performs the actions that it requests. Proposes
+    /// all pending transactions first, because the event may end this server's leadership.
     pub(crate) fn ask_peer(
         &mut self,
         out: &mut O,
@@ -506,7 +514,7 @@ impl<O: Outside> Member<O> {
         self.tell_peer(out, act)
     }
 
-    /// Like [`Member::ask_peer`], but does not propose prepared transactions first.
+    /// Like [`Member::ask_peer`], but does not propose pending transactions first.
     pub(crate) fn tell_peer(
         &mut self,
         out: &mut O,
@@ -519,13 +527,14 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Reports the result of an effect to the peer while other effects are still being carried out. New effects are
-    /// queued after the existing ones.
+    /// Reports the result of an action to the `Peer` that requested it. Used while the queue of requested actions is
+    /// being processed: any new actions are added to the end of that queue.
     pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
         if self.effects.is_empty() {
-            // Swap the buffers, which is faster than moving thousands of effects.
+            // The queue is empty, so swap the two buffers. That is faster than moving thousands of entries from one to
+            // the other.
             let effects = VecDeque::from(core::mem::take(&mut self.spare));
             self.spare = core::mem::replace(&mut self.effects, effects).into();
         } else {
@@ -537,9 +546,9 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether the peer has committed a configuration that has not been saved yet. Until it is saved, the
-    /// proposed configuration must stay on disk: after a crash, it would be the only record of a change that is in the
-    /// log.
+    /// Returns whether an ensemble configuration has been committed but not yet saved as committed. Until it is, the
+    /// file with the proposed configuration must stay on disk. After a crash, that file would be the only sign that the
+    /// log contains a configuration change.
     pub(crate) fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
@@ -569,8 +578,8 @@ impl<O: Outside> Member<O> {
     fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         if out.host().has_room() {
             self.node.refuse_writes(false);
-            // If the disk fills up again, allow another handover immediately, because another server may have enough
-            // disk space by then.
+            // The disk has room again. If it fills up later, allow an immediate leadership handover, because another
+            // server may have enough disk space by then.
             self.made_way_at = None;
             return Ok(());
         }
@@ -590,9 +599,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Gives up this server's role if its disk cannot keep up while other servers commit without it. Unlogged
-    /// transactions are held in memory and would eventually exhaust it. The server finishes writing its log before
-    /// rejoining the ensemble.
+    /// Gives up this server's role if its disk has fallen too far behind while the other servers keep committing.
+    /// Transactions that are waiting to be logged stay in memory, and would eventually exhaust it. The server finishes
+    /// writing its log before it rejoins the ensemble.
     fn watch_log(&mut self, out: &mut O) -> Result<(), Stopped> {
         let is_full = self.node.log_mut().byte_len() > self.config.unlogged_bytes_max;
         if !is_full || self.node.applied() <= self.node.last_logged() {
@@ -619,7 +628,8 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin_to_end(&mut self, out: &mut O) -> Result<(), Stopped> {
-        // A learner that has stopped listening to its leader must not resume, because it has missed messages.
+        // Do nothing if shutdown has already begun. Resetting the shutdown state could make a learner listen to its
+        // leader again after it has skipped messages.
         if self.ending.is_some() {
             return Ok(());
         }
@@ -638,8 +648,8 @@ impl<O: Outside> Member<O> {
     /// answered. Otherwise, a steady stream of writes from other servers' clients could keep the learner from ever
     /// finishing its log.
     fn leave_leader(&mut self, now: Millis) {
-        // The host program delivers client events in batches. If any arrived since the last call to `turn`, more may
-        // follow.
+        // Client events are delivered in batches. If any have arrived since the last call to `Member::turn`, more may
+        // be waiting, so the clients do not count as finished yet.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;
@@ -649,14 +659,15 @@ impl<O: Outside> Member<O> {
         self.ending = Some(Ending { has_left, ..ending });
     }
 
-    /// Returns whether this server has logged all its transactions, applied all committed ones, and needs nothing from
-    /// other servers. If `is_late` is set, the wait for other servers has timed out and the last condition is skipped.
+    /// Returns whether shutdown can complete: all transactions are logged, all committed ones are applied, and no work
+    /// depends on other servers. Set `is_late` when the wait for other servers has timed out; the last condition is
+    /// then ignored.
     pub fn is_finished(&self, is_late: bool) -> bool {
         !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }
 
-    /// Returns whether any accepted work still depends on other servers: a leader's final proposals, or requests that a
-    /// learner has forwarded.
+    /// Returns whether this server still needs other servers to finish its work. A leader needs them to acknowledge its
+    /// final proposals, and a learner needs answers to the requests that it has forwarded.
     fn needs_others(&self) -> bool {
         self.node.role() == NodeRole::Leading || self.node.has_waiting()
     }

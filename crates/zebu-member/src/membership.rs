@@ -14,8 +14,9 @@ use crate::member::{Duty, Member};
 use crate::outside::{Event, Outside};
 
 impl<O: Outside> Member<O> {
-    /// Saves `config` as the last proposed configuration. If `config` is already committed, deletes the saved proposal
-    /// instead. Must run before any later transaction is logged.
+    /// Saves `config` to disk as the most recently proposed ensemble configuration. If `config` is already committed,
+    /// deletes the saved proposal instead. Must be called before any transaction that follows this configuration change
+    /// is logged.
     pub(crate) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
@@ -27,8 +28,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// If the last proposed configuration is missing from the history, returns the newest configuration that the
-    /// history does contain. `last` is the last transaction in the history. See [`zebu_zab::Peer::config_logged`].
+    /// Returns the ensemble configuration to fall back to if the most recently proposed one is not among this server's
+    /// transactions, which end at `last`. The fallback is the newest configuration that those transactions do contain.
+    /// The result is meant for [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
@@ -67,8 +69,8 @@ impl<O: Outside> Member<O> {
         self.peer.members().is_news(config.version, own).then_some(config)
     }
 
-    /// Decodes a configuration received on the election port. It is ignored unless the sender is a member of either the
-    /// received configuration or this server's committed one.
+    /// Decodes an ensemble configuration received on the election port. The configuration is accepted only if it lists
+    /// the sender as a member, or if this server's committed configuration does.
     pub(crate) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|_| self.peer.members().is_dynamic())?;
         match self.read_config(text) {

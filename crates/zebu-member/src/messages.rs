@@ -50,8 +50,8 @@ pub(crate) fn config_text(message: &LeaderMessage<Bytes>) -> Option<Bytes> {
     }
 }
 
-/// Returns whether an acknowledgement of `zxid` also acknowledges `before`, the previous zxid. A learner that
-/// acknowledges a proposal has also logged all earlier ones.
+/// Returns whether `before` directly precedes `zxid`, so that one acknowledgement of `zxid` can stand for both. This
+/// works because a learner that acknowledges a proposal has also logged all earlier ones.
 ///
 /// A zxid with counter 0 stands for the leader's history, which is always acknowledged separately. A transaction with
 /// the maximum counter value has no successor in its epoch.
@@ -67,8 +67,9 @@ mod tests {
     fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // An acknowledgement covers only the transaction directly before it. It does not cover the leader's initial
-        // history (counter 0), an older transaction, or a duplicate of itself.
+        // An acknowledgement can replace only the one for the immediately preceding transaction. It cannot replace the
+        // acknowledgement of the initial sync with the leader (counter 0), of an older transaction, or of the same
+        // zxid.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

@@ -1,5 +1,5 @@
-//! A follower that serves observers. It forwards their requests to the leader along with its own clients' requests, and
-//! receives all the answers on one connection.
+//! Lets a follower act as the leader's proxy for observers. The follower forwards the observers' requests to the leader
+//! along with those of its own clients, and receives all the answers on one connection.
 //!
 //! Source: `ObserverMaster`, `FollowerRequestProcessor`, `FollowerZooKeeperServer.sync`.
 
@@ -24,8 +24,8 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         message: &LearnerMessage<Bytes>,
     ) -> Result<(), Stopped> {
-        // Forward earlier requests from this server's own clients first, because one of those clients may have moved to
-        // the observer.
+        // First forward any pending requests from this server's own clients. One of those clients may have moved to the
+        // observer since, and its requests must stay in order.
         self.forward(out);
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
@@ -42,8 +42,8 @@ impl<O: Outside> Member<O> {
                 return self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects));
             }
             LearnerMessage::Ping { sessions, .. } => {
-                // No need to notify the leader now: these sessions are included in the next ping reply. Ignore unknown
-                // sessions, so that observers cannot fill this server's memory.
+                // Record the observer's active sessions; they are reported in this follower's next reply to the
+                // leader's ping. Ignore unknown sessions, so that observers cannot fill this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
                     if node.sessions().handle(*session).is_some() {
                         learning.heard_by_observers.insert(*session, *timeout_ms);
@@ -71,15 +71,15 @@ impl<O: Outside> Member<O> {
                     out.host()
                         .read(|_, outputs| node.observer_serves(observer, *session, outputs));
                 }
-                // A client may close its session through any server. So accept this request even if the session now
-                // belongs to another server, as the leader does.
+                // A client may close its session through any server. So, like the leader, accept a `closeSession`
+                // request even if the session has moved to another server.
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Java observers also forward requests that clients are not allowed to send. Replace those with an
-                // undecodable multi, and do the same for late requests, whose session has moved to another server.
-                // Every leader rejects such a multi with an error transaction, which gives the observer the answer it
-                // is waiting for.
+                // Some requests must be refused: those whose session has moved to another server, and those that
+                // clients are not allowed to send (which Java observers forward anyway). Replace each with a malformed
+                // multi request. Any leader rejects that with an error transaction, which gives the observer the answer
+                // that it is waiting for.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),
@@ -102,7 +102,8 @@ impl<O: Outside> Member<O> {
     }
 }
 
-/// Returns a request body in a form that cannot crash any leader, or `None` if the request must be refused.
+/// Returns a version of a request body that is safe to forward, meaning that it cannot crash a zebu or Java leader.
+/// Returns `None` if the request must be refused.
 ///
 /// Source: `FollowerRequestProcessor.run`.
 fn passed_on(op: i32, body: &[u8]) -> Option<Cow<'_, [u8]>> {

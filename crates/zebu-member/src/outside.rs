@@ -1,4 +1,5 @@
-//! The disk and connections that an ensemble member needs in addition to a [`Host`].
+//! The interface through which an ensemble member reaches its files and the other servers. It supplements [`Host`],
+//! which covers what a standalone server needs.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -17,13 +18,13 @@ use crate::routes::Route;
 /// When a function that can fail with [`Stopped`] returns `Ok`, its effect is durable. Messages on one connection
 /// arrive in order, but delivery is not guaranteed.
 pub trait Outside {
-    /// The host, which provides the clients, the applied state and the log.
+    /// The type that provides access to the client connections, the committed tree and the transaction log.
     type Host: Host;
-    /// What the host program needs in order to save a tree received from the leader. Kept until the tree has replaced
-    /// the files on disk.
+    /// The data that the implementation needs to save a tree received from the leader. It is kept until that tree has
+    /// replaced the files on disk.
     type ReceivedTree;
 
-    /// Returns the host, which provides the clients, the applied state and the log.
+    /// Returns the `Host`, which provides access to the client connections, the committed tree and the transaction log.
     fn host(&mut self) -> &mut Self::Host;
 
     /// Returns a random number below `end`, or 0 if `end` is 0.
@@ -43,7 +44,7 @@ pub trait Outside {
     /// If the disk fails.
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped>;
 
-    /// Returns the epoch of the on-disk history, whose last transaction is `last`.
+    /// Reads from disk the epoch that the stored data belongs to. `last` is the last transaction on disk.
     ///
     /// # Errors
     /// If the disk fails.
@@ -56,22 +57,22 @@ pub trait Outside {
     /// If the disk fails.
     fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped>;
 
-    /// Closes the log and abandons unfinished snapshots. The member calls this only while nothing is being logged, and
-    /// logs nothing until [`Outside::resume_files`].
+    /// Closes the transaction log and abandons any snapshot in progress. The caller must ensure that no log write is in
+    /// progress, and must not start one until it has called [`Outside::resume_files`].
     fn release_files(&mut self);
 
     /// Resumes logging after transaction `last`, and allows snapshots again.
     fn resume_files(&mut self, last: Zxid);
 
-    /// Removes all transactions after `last` from the log, if possible. The member then reloads the history to find out
-    /// what remains. Called only between `release_files` and `resume_files`.
+    /// Removes all transactions after `last` from the log, if possible. The caller then reloads its data from disk to
+    /// find out which transactions remain. Called only between `release_files` and `resume_files`.
     ///
     /// # Errors
     /// If the disk fails.
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped>;
 
-    /// Reloads the tree and history from disk, replacing the applied tree. Returns the most recent part of the history.
-    /// Called only between `release_files` and `resume_files`, while no client is being served.
+    /// Reloads the server's data from disk, replacing the in-memory tree. Returns the most recent transactions. Called
+    /// only between `release_files` and `resume_files`, while no client is being served.
     ///
     /// # Errors
     /// If the disk fails, or its files are invalid.
@@ -84,15 +85,15 @@ pub trait Outside {
     /// If the disk fails.
     fn install_tree(&mut self, received: Self::ReceivedTree) -> Result<(), Stopped>;
 
-    /// Replaces the applied tree. Called only while no client is being served.
+    /// Replaces the in-memory tree that clients read from. Called only while no client is being served.
     fn replace_tree(&mut self, tree: Tree);
 
-    /// Starts reading transactions from the log in the background, to send them to a learner. The host program reports
-    /// the result by calling `Member::log_read`.
+    /// Starts reading transactions from the log in the background, so that they can be sent to a learner. The
+    /// implementation reports the result by calling `Member::log_read`.
     fn read_log(&mut self, read: LogRead);
 
-    /// Saves the last proposed ensemble configuration, or removes it if `config` is `None`. The change must reach the
-    /// disk before any transaction that is logged later.
+    /// Saves the most recently proposed ensemble configuration, or deletes the saved one if `config` is `None`. This
+    /// change must reach the disk before any transaction that is logged after this call.
     ///
     /// # Errors
     /// If the disk fails. A server that forgot a proposed configuration could split the ensemble in two.
@@ -118,8 +119,8 @@ pub trait Outside {
     /// Opens a port for learners. It stays open until [`Outside::end_links`].
     fn open_port(&mut self, port: LearnerPort);
 
-    /// Waits for `delay_ms`, then connects to the first reachable server in `routes`. The host program tags every event
-    /// from this connection with the id `connection`. A connection with a higher id replaces this one.
+    /// Waits for `delay_ms`, then connects to the first reachable server in `routes`. The implementation must tag every
+    /// event from this connection with the id `connection`. A later call with a higher id replaces this connection.
     fn connect(&mut self, connection: u64, routes: Vec<Route>, delay_ms: u64);
 
     /// Sends a message to a learner.
@@ -132,7 +133,8 @@ pub trait Outside {
         }
     }
 
-    /// Sends a learner a SNAP message and the currently applied tree. Later messages to this learner follow the tree.
+    /// Sends a learner a SNAP message followed by a full copy of the current tree. Any further messages to this learner
+    /// are sent after the tree.
     fn send_tree(&mut self, id: LearnerId);
 
     /// Closes the connection to a learner. `why` is the reason to log.
@@ -144,10 +146,10 @@ pub trait Outside {
     /// Flushes all queued messages to the sockets.
     fn flush_links(&mut self);
 
-    /// Returns the learners whose tree transfer has made progress since the last call.
+    /// Returns the learners that are being sent a full tree and whose transfer has made progress since the last call.
     fn take_receiving_learners(&mut self) -> Vec<LearnerId>;
 
-    /// Returns whether any of the leader's tree data has arrived since the last call.
+    /// Returns whether the download of a full tree from the leader has made progress since the last call.
     fn take_leader_progress(&mut self) -> bool;
 
     /// Closes the learner port and all connections to the leader and to learners.

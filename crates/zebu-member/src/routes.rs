@@ -28,7 +28,7 @@ pub struct Route {
 pub(crate) struct Master {
     /// The server to which the observer is connected, or was last connected.
     pub(crate) last: Option<Sid>,
-    /// Time at which the observer started looking for a server to sync from.
+    /// Time at which the observer started looking for a leader or follower to replicate from.
     pub(crate) absent_since: Option<Millis>,
 }
 
@@ -45,7 +45,8 @@ impl<O: Outside> Member<O> {
         out.random_below(self.config.observer_reconnect_delay_ms)
     }
 
-    /// Returns the servers that can provide `leader`'s history, in the order they should be tried.
+    /// Returns the servers from which this server can receive `leader`'s transactions, in the order in which to try
+    /// them.
     pub(crate) fn routes(&mut self, out: &mut O, leader: Sid) -> Vec<Route> {
         let members = self.peer.members();
         let Some(port) = self.config.observer_master_port.filter(|_| self.peer.is_observer()) else {
@@ -65,7 +66,8 @@ impl<O: Outside> Member<O> {
     }
 }
 
-/// Returns the route to the leader, with its addresses from all known configurations.
+/// Returns how to reach the leader. Includes the leader's addresses from every ensemble configuration that this server
+/// currently holds.
 fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     let mut addresses: Vec<HostPort> = Vec::new();
     for config in members.known() {
@@ -80,8 +82,8 @@ fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     (!addresses.is_empty()).then_some(Route { sid: leader, addresses })
 }
 
-/// Returns the routes to all voters except the leader, in random order. The voter this observer used previously
-/// (`last`) goes at the end.
+/// Returns how to reach each voter other than the leader, in random order. `last` is the voter that this observer was
+/// previously connected to; it is placed at the end.
 fn masters(
     config: &QuorumConfig,
     leader: Sid,

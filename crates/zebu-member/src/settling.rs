@@ -12,14 +12,14 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time between two leadership handovers caused by a nearly full disk, in milliseconds. Applies only if another
-/// server has been leader in between.
+/// Minimum time, in milliseconds, before a server with a nearly full disk hands over its leadership a second time. This
+/// shorter interval applies only if another server has been the leader since the first handover.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
-/// State between the end of a role and the next election.
+/// State of a server that has stopped leading, following or observing, and has not started the next election yet.
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
-    /// Whether the history must be reloaded from disk because the in-memory tree differs from it.
+    /// Whether the server must reload its data from disk, because the in-memory tree differs from what is stored there.
     must_reload: bool,
     /// Earliest time at which the server may start looking for a leader.
     pub(crate) not_before: Option<Millis>,
@@ -41,10 +41,10 @@ impl<O: Outside> Member<O> {
         // last transaction commits, so these replies may still be pending.
         self.commit(out)?;
         self.stop_serving(out);
-        // A voter must continue from its on-disk history, because transactions held only in memory can be lost.
+        // A voter may rely only on transactions that it has on disk, because those held only in memory can be lost.
         let must_reload = must_reload || self.vouches_for_memory();
         if !self.has(Fault::EndsLinksUnflushed) {
-            // Flush the final commits, because other servers' clients are waiting for them.
+            // Send the final commit messages now, because clients of other servers are waiting for those transactions.
             out.flush_links();
         }
         out.end_links();
@@ -56,8 +56,8 @@ impl<O: Outside> Member<O> {
         });
         let now = out.host().mono();
         if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
-            // Another server has been leader since this server's last handover, so allow a new handover if the disk is
-            // nearly full.
+            // Another server has been the leader since this server last handed over its leadership. So allow it to hand
+            // over again if its disk is nearly full.
             self.made_way_at = None;
         }
         self.duty = Duty::Settling(Settling {
@@ -76,10 +76,11 @@ impl<O: Outside> Member<O> {
         if settling.not_before.is_some_and(|at| at > now) {
             return Ok(());
         }
-        // The wait is over. Clear the deadline, because a time in the past would keep waking this server.
+        // The delay before the election is over. Clear its deadline, because a deadline in the past would wake this
+        // server over and over.
         settling.not_before = None;
-        // A server that is shutting down does not vote. After a restart, it continues with the history that it has
-        // logged.
+        // A server that is shutting down does not join the election. After a restart, it continues from the
+        // transactions in its log.
         if self.node.is_logging() || self.ending.is_some() {
             return Ok(());
         }

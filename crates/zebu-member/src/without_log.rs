@@ -14,15 +14,15 @@ use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
     /// Returns whether this server is a voter, or will become one through a pending reconfiguration. If so, other
-    /// servers may rely on its history.
+    /// servers may rely on it to have stored its transactions durably.
     fn is_to_vote(&self) -> bool {
         !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid)
     }
 
     /// Returns whether to log transactions.
     pub(crate) fn writes_log(&self) -> bool {
-        // A log must not contain gaps, so a server that becomes a voter first discards its memory-only transactions by
-        // reloading its history from disk.
+        // An observer that becomes a voter starts logging again. It first reloads its data from disk to discard the
+        // transactions that it had only in memory, because they would leave a gap in the log.
         let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
         self.config.observer_writes_log || begins_to_vote
     }

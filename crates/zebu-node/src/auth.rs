@@ -1,4 +1,4 @@
-//! Identities that a client proves with an authentication packet.
+//! Authenticates clients from the credentials in their authentication packets.
 //!
 //! Source: `org.apache.zookeeper.server.auth.DigestAuthenticationProvider`, `IPAuthenticationProvider`.
 
@@ -60,8 +60,9 @@ pub struct AuthConfig {
     pub super_digest: Option<String>,
 }
 
-/// Returns the identities proved by an authentication packet. The caller must add them to the connection's identities.
-/// Returns `None` if authentication fails; the caller must then close the connection.
+/// Checks the credentials in an authentication packet, and returns the identities that the client has authenticated as.
+/// The caller must add them to the connection. Returns `None` if authentication fails; the caller must then close the
+/// connection.
 #[must_use]
 pub fn authenticate(config: &AuthConfig, scheme: &str, auth: Option<&[u8]>, address: &str) -> Option<Vec<Id>> {
     match scheme {

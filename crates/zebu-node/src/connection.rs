@@ -40,8 +40,8 @@ pub enum Close {
 pub struct Answered {
     /// Opcode, as the client sent it.
     pub op: i32,
-    /// Whether the whole request was refused or could not be decoded. `false` for a multi in which individual
-    /// operations were refused, and for a read that returns an error.
+    /// Whether the request as a whole was refused or could not be decoded. This is `false` if only individual
+    /// operations in a multi request failed, or if a read returned an error.
     pub is_refused: bool,
     /// The id that the client assigned to the request.
     pub xid: Xid,
@@ -70,13 +70,13 @@ pub trait Outputs<C> {
         self.answered(conn, answered);
     }
 
-    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) was applied after its connection
-    /// closed. Its request frame (`bytes` bytes) has been freed.
+    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) was applied after the client's
+    /// connection had closed. `bytes` is the size of the request, whose memory has now been freed.
     fn abandoned(&mut self, bytes: usize);
 
-    /// Reports that a connection's session still has writes in flight from earlier connections. Until
-    /// [`Outputs::caught_up`] is called, the host program must route all of the connection's requests through the
-    /// `Node`, so that reads wait for those writes. Called right before [`Outputs::established`].
+    /// Reports that a reconnecting client still has writes in flight that it sent on earlier connections. Its reads
+    /// must wait for those writes. So until [`Outputs::caught_up`] is called, the caller must pass all requests on this
+    /// connection to the `Node`, including reads. Called right before [`Outputs::established`].
     fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }
@@ -86,7 +86,8 @@ pub trait Outputs<C> {
         let _ = conn;
     }
 
-    /// Reports a successful handshake. The driver then sends `response` and reads further requests from the connection.
+    /// Reports a successful session handshake. The server should then send `response` to the client, and start reading
+    /// requests from the connection.
     fn established(&mut self, conn: &C, session: &Arc<SessionHandle>, response: &ConnectResponse);
 
     /// Closes the connection.

@@ -11,7 +11,7 @@ use zebu_tree::Tree;
 /// Source: `org.apache.zookeeper.server.ContainerManager`.
 #[derive(Clone, Copy, Debug)]
 pub struct ContainerConfig {
-    /// `znode.container.checkIntervalMs`: interval between searches for nodes to remove.
+    /// `znode.container.checkIntervalMs`: interval between scans for empty containers and expired TTL nodes.
     pub check_interval_ms: u64,
     /// `znode.container.maxPerMinute`: maximum number of removals per minute.
     pub per_minute_max: u64,
@@ -30,14 +30,15 @@ impl Default for ContainerConfig {
     }
 }
 
-/// Number of slots in the tree's node storage that one call to [`Sweep::search`] examines. A call takes one or two
-/// milliseconds if every slot holds a container.
+/// How many entries of the tree's node table one call to [`Sweep::search`] examines. A call takes one or two
+/// milliseconds if every entry is a container node.
 const SLOTS_PER_LOOK: u32 = 16_384;
 
 /// Periodically searches the tree for containers and TTL nodes to remove, and returns them one by one.
 pub(crate) struct Sweep {
     config: ContainerConfig,
-    /// Index of the next slot to examine in the tree's node storage; `None` if no search is in progress.
+    /// Position in the tree's node table at which the current scan for removable nodes continues. `None` if no scan is
+    /// in progress.
     next_slot: Option<u32>,
     next_check: Millis,
     next_removal: Millis,
@@ -67,7 +68,8 @@ impl Sweep {
         }
     }
 
-    /// Searches the next range of nodes for containers and TTL nodes to remove, if a search is due or in progress.
+    /// Scans the next batch of nodes for empty containers and expired TTL nodes. Does nothing unless a scan of the tree
+    /// is in progress or due to start.
     pub(crate) fn search(&mut self, tree: &Tree, now: Millis, wall: WallMillis) {
         if now >= self.next_check {
             self.next_check = now.plus(self.config.check_interval_ms);

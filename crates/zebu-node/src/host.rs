@@ -1,4 +1,5 @@
-//! The interface between the node and its host server, which provides the applied state, the log and reply delivery.
+//! The interface between the `Node` and the server that runs it. That server holds the tree, writes the transaction
+//! log, and delivers replies to clients.
 
 use zebu_proto::{Millis, Zxid};
 use zebu_tree::Divergence;
@@ -11,20 +12,21 @@ use crate::read::Replica;
 use crate::session::Expired;
 use crate::watch::WatchTable;
 
-/// The server must stop because of a fatal error, such as a disk failure. The host program has already recorded the
-/// reason. It stops driving the `Node`, and requests in flight are never acknowledged.
+/// Signals that the server must stop because of a fatal error, such as a disk failure. The `Host` implementation has
+/// already recorded the reason. It makes no further calls to the `Node`, so requests in flight are never answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
-/// Provides access to a server's clients, applied state and log.
+/// Provides access to a server's client connections, its transaction log, and its `Replica` (the tree with all applied
+/// transactions).
 pub trait Host {
     /// A client's connection.
     type Conn: Connection;
     /// Receives the replies.
     type Outputs: Outputs<Self::Conn>;
 
-    /// Maximum number of transactions to apply each time the applied state is locked. This limits how long readers
-    /// wait.
+    /// Maximum number of transactions to apply while holding the write lock on the tree. This limits how long readers
+    /// are blocked.
     const APPLIED_AT_ONCE_MAX: usize;
 
     /// Returns the current time.
@@ -35,11 +37,11 @@ pub trait Host {
         self.now().mono
     }
 
-    /// Gives `act` shared access to the applied state. Other threads may read it at the same time.
+    /// Calls `act` with read access to the `Replica`, which holds the tree. Other threads may read it at the same time.
     fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Self::Outputs) -> R) -> R;
 
-    /// Gives `act` exclusive access to the applied state. Replies created by `act` are timestamped with the time of
-    /// this call.
+    /// Calls `act` with exclusive access to the `Replica`, which holds the tree. Replies created by `act` are
+    /// timestamped with the time of this call.
     fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<Self::Conn>, &mut Self::Outputs) -> R) -> R;
 
     /// Starts writing a batch of transactions durably to the log. Only one batch is in progress at a time.
@@ -81,16 +83,17 @@ pub trait Host {
 /// Progress reported to the host after transactions have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The last transaction that had already been applied before this report's transactions.
+    /// The last transaction that was applied before the batch that this report covers.
     pub before: Zxid,
     /// The most recently applied transaction.
     pub applied: Zxid,
     /// Number of transactions applied since startup.
     pub count: u64,
-    /// Whether a snapshot may begin now. If other servers are faster, a transaction can be committed and applied before
-    /// it is durable in the local log. A snapshot may begin in that state, but must not complete until its last
-    /// transaction is durable locally.
+    /// Whether a snapshot may be started now. This can be `true` even if an applied transaction is not yet durable in
+    /// the local log, which happens when faster servers commit it first. Such a snapshot must not be completed until
+    /// its last transaction is durable locally.
     pub may_snapshot: bool,
-    /// How many times the tree has diverged from the leader's, and the most recent divergence.
+    /// How many times this server's tree was found to differ from the leader's, and details of the most recent
+    /// mismatch.
     pub divergences: (u64, Option<Divergence>),
 }

@@ -5,11 +5,12 @@ use alloc::vec::Vec;
 use zebu_proto::Zxid;
 use zebu_proto::txn::TxnRecord;
 
-/// Maximum capacity, in bytes, that a batch keeps for reuse after a burst of requests.
+/// Maximum buffer capacity, in bytes, that a batch keeps when it is cleared for reuse. Extra memory from a burst of
+/// requests is freed.
 pub(crate) const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// Transactions to be logged, in order. After taking a batch, make its transactions durable before calling
-/// [`Node::committed`](crate::Node::committed).
+/// An ordered batch of transactions to write to the log. The code that receives a batch must make it durable before
+/// calling [`Node::committed`](crate::Node::committed).
 #[derive(Default)]
 pub struct LogBatch {
     bytes: Vec<u8>,

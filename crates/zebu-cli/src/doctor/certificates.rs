@@ -13,7 +13,7 @@ const AREA: &str = "certificate";
 /// Number of seconds in a day.
 const DAY: u64 = 24 * 3600;
 
-/// What a key store and trust store are used for.
+/// Describes what a key store and its trust store are used for.
 #[derive(Clone, Copy)]
 struct Purpose {
     /// Names the connections that the key store and trust store protect, for use in messages.
@@ -90,7 +90,7 @@ fn store(tls: &TlsSettings, purpose: Purpose, config: &Config, now: SystemTime, 
     }
 }
 
-/// Examines the certificate that this server presents.
+/// Checks the certificate that this server presents during TLS handshakes.
 fn own(
     store: &StoreFile,
     mismatch: Mismatch,
@@ -106,8 +106,8 @@ fn own(
             return findings.problem(AREA, error.to_string(), purpose.without);
         }
     };
-    // Peers also reject a certificate if an issuer in its chain has expired, so check the certificate that expires
-    // first.
+    // Check whichever certificate in the chain expires first, because an expired issuer also makes peers reject this
+    // server's certificate.
     let validities = material
         .chain
         .iter()

@@ -17,7 +17,8 @@ const AREA: &str = "data";
 /// Maximum number of file names listed in one finding.
 const NAMES_MAX: usize = 5;
 
-/// Warn if there are more snapshots than this and automatic purging is off: it suggests that nobody deletes old ones.
+/// Snapshot count above which a warning is reported if automatic purging is off. So many snapshots suggest that nobody
+/// is deleting the old ones.
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
@@ -72,11 +73,11 @@ struct Contents {
     logs: Vec<String>,
     snapshots: Vec<String>,
     empty_snapshots: Vec<String>,
-    /// Files holding bytes that a server truncated from a transaction log.
+    /// Files in which a server saved the bytes that it cut off a transaction log.
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
-    /// Marker files showing that a copy of the leader's data is unfinished.
+    /// Marker files that show that the server has not finished copying the leader's data.
     refills: Vec<String>,
     unknown: Vec<String>,
     /// Files whose owner differs from the directory's owner.
@@ -140,8 +141,8 @@ fn permissions(directory: &Path, metadata: &Metadata, findings: &mut Findings) {
     }
 }
 
-/// Reports logs and snapshots that are beside `version-2` instead of inside it. Backups are sometimes restored there by
-/// mistake.
+/// Reports logs and snapshots that are directly in the data directory instead of in its `version-2` subdirectory.
+/// Backups are sometimes restored to the wrong place by mistake.
 fn outside(directory: &Path, findings: &mut Findings) {
     let Ok(contents) = list(directory) else { return };
     let files = [contents.logs, contents.snapshots].concat();
@@ -307,8 +308,8 @@ fn secrets(config: &Config, findings: &mut Findings) {
         files.push(store.path.clone());
         match &store.password {
             Password::File(path) => files.push(path.clone()),
-            // The password may come from the configuration file or from the command line. Include the configuration
-            // file only if it contains a password.
+            // A key store password may be set in the configuration file or on the command line. Check the configuration
+            // file's permissions only if the file itself contains a password.
             Password::Given(_) => files.extend(config.file.iter().filter(|file| has_password(file)).cloned()),
             Password::None => {}
         }

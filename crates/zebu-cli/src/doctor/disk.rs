@@ -21,15 +21,15 @@ const FILE_BYTES: usize = 1 << 20;
 const WRITE_BYTES: usize = 4 << 10;
 /// Maximum number of flushes to measure.
 const FLUSHES_MAX: usize = 200;
-/// Time limit for the measurement. No new flush starts once it has elapsed.
+/// Time limit for measuring flush latency. No new flush is started after this time.
 const MEASURING_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before treating the disk as hung.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Warning threshold for the median flush time. Above it, a single client gets fewer than 100 writes per second.
 const SLOW: Duration = Duration::from_millis(10);
-/// Warning threshold for a single flush. A flush this slow delays all clients noticeably, and other servers may suspect
-/// a failure.
+/// Warning threshold for the duration of a single flush. A flush this slow delays all clients noticeably, and other
+/// servers may conclude that this one has failed.
 const VERY_SLOW: Duration = Duration::from_secs(1);
 
 /// In-memory file systems (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost on reboot.
@@ -64,8 +64,8 @@ fn room(directory: &Path, config: &Config, findings: &mut Findings) {
     let whole = disk.f_blocks.saturating_mul(disk.f_frsize);
     let fact = format!("{} of {} are free for {name}", size(free), size(whole));
     let reserve = zebu_server::disk_reserve_bytes(config, whole);
-    // Space needed for the next snapshot and the next log preallocation. The next snapshot will be about as large as
-    // the newest one.
+    // Estimate the space needed to write the next snapshot and to preallocate more of the transaction log. The next
+    // snapshot will be about as large as the newest existing one.
     let next = newest_snapshot(directory) + config.storage.pre_alloc_bytes.map_or(0, std::num::NonZeroU64::get);
     let make_room = "delete other files, or turn on autopurge.purgeInterval";
     if free < reserve.max(1) {

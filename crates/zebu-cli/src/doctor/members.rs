@@ -14,7 +14,7 @@ use crate::status::answer::{Mode, Refusal};
 use crate::status::ask::{Ask, Seen};
 use crate::status::verdict::{self, Verdict};
 
-/// Settings in the `conf` response that may differ between members.
+/// Settings that may legitimately differ between servers, as named in the response to the `conf` command.
 const OWN_SETTINGS: [&str; 12] = [
     "clientPort",
     "clientPortAddress",
@@ -47,8 +47,8 @@ pub(super) struct Members<'a> {
 impl Members<'_> {
     pub(super) fn examine(&self, ask: &Ask, findings: &mut Findings) {
         if self.servers.is_empty() {
-            // Do not report the lack of servers if the configuration file is invalid, because that error was already
-            // reported.
+            // There are no servers to query. Report this only if a configuration was loaded; an invalid configuration
+            // file has already been reported as an error.
             if self.config.is_some() {
                 let advice =
                     "name the client addresses of running servers; a port that accepts only TLS needs --trust-store";
@@ -81,8 +81,8 @@ impl Members<'_> {
         ephemerals(ask, &seen, findings);
     }
 
-    /// Returns the newest server list from the responses. If there is none, returns the list from the configuration
-    /// file.
+    /// Returns the newest ensemble membership list that any server reported. If no server reported one, returns the
+    /// list from the configuration file.
     fn list(&self, seen: &[Seen]) -> QuorumConfig {
         let answered = seen.iter().filter_map(|one| Some(&one.configured.as_ref().ok()?.list));
         let newest = answered.max_by_key(|list| (list.version, list.members.len()));
@@ -100,7 +100,7 @@ impl Members<'_> {
             .map_or(0, |sid| sid.0);
         let configured = seen.iter().filter_map(|one| one.configured.as_ref().ok());
         let mut own = configured.filter(|configured| configured.sid == Some(own_id));
-        // All standalone servers have id 0, so if there are several, there is no way to tell which one uses this
+        // All standalone servers have id 0. If several were queried, there is no way to tell which of them uses this
         // configuration file.
         let (Some(own), None) = (own.next(), own.next()) else {
             return;
@@ -270,8 +270,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
         let bytes = ask.send(&one.server, "dump").map_err(|error| error.to_string())?;
         orphans(&String::from_utf8_lossy(&bytes)).ok_or_else(|| "it does not answer the word dump".to_owned())
     };
-    // The first `dump` response may miss a session that was created while the server was writing the response. Report a
-    // node only if its session is also missing from a second response.
+    // The first response to the `dump` command may miss a session that was created while the server was writing that
+    // response. Send `dump` again, and report an ephemeral node only if its session is still missing.
     let confirmed = dump().and_then(|first| match first.is_empty() {
         true => Ok(first),
         false => dump().map(|second| first.intersection(&second).cloned().collect()),

@@ -17,8 +17,8 @@ use super::records::{Record, Records, RecordsError};
 use super::{InspectError, RECORD_BYTES_MAX, one_line};
 use crate::date::{self, date};
 
-/// The first line of the output. It always shows database id 0, the value in Java ZooKeeper's files, because zebu uses
-/// that header field for something else.
+/// The first line printed for a log file. It always shows database id 0, as Java ZooKeeper's files do. The file's
+/// actual value is not shown, because zebu uses that header field for another purpose.
 pub(super) const FIRST_LINE: &str = "ZooKeeper Transactional Log File with dbid 0 txnlog format version 2";
 
 /// Prints all transactions, including those after a damaged one. Then checks whether a server would accept the file.
@@ -37,8 +37,8 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     });
     let is_whole = match printed {
         Ok(()) => true,
-        // An incomplete record does not always mean damage: a server may still be writing it. Let `check` decide
-        // whether the file is damaged.
+        // An incomplete record does not always mean that the file is damaged, because a server may still be writing it.
+        // The `check` call below makes that decision.
         Err(InspectError::Records(error)) if !matches!(error, RecordsError::Io { .. }) => false,
         Err(error) => return Err(error),
     };

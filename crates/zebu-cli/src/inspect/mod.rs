@@ -68,7 +68,8 @@ enum InspectError {
     Output(#[from] io::Error),
     #[error(transparent)]
     Records(#[from] RecordsError),
-    /// A checksum is wrong, so a server would refuse the log even though the transaction itself may be intact.
+    /// A record's checksum is wrong. A server would reject the log, even though the transaction in the record may be
+    /// intact.
     #[error(
         "{}. If neither is possible, `zkTxnLogToolkit.sh -r {}` writes a copy with new checksums",
         .0,
@@ -90,7 +91,7 @@ impl Inspect {
             Some(file) => self.print(file, &mut out).map(|()| 0),
             None => java::run(&self.java, &mut io::stdin().lock(), &mut out),
         };
-        // The reader may close the pipe early, as in `zebu inspect log.1 | head`.
+        // The program reading our output may close the pipe early, as in `zebu inspect log.1 | head`.
         let is_closed = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
         let printed = printed.and_then(|code| match out.flush() {
             Err(error) if !is_closed(&error) => Err(error.into()),
@@ -100,7 +101,8 @@ impl Inspect {
             Ok(code) => ExitCode::from(code),
             Err(InspectError::Output(error)) if is_closed(&error) => ExitCode::SUCCESS,
             Err(error) => {
-                // Print what was read before the error. Ignore errors, because the exit code reports the failure as well.
+                // Print whatever was read before the failure. Ignore write errors, because the exit code also reports
+                // the failure.
                 let _ = out.flush();
                 let _ = writeln!(io::stderr(), "error: {error}");
                 ExitCode::FAILURE

@@ -33,7 +33,8 @@ pub(super) enum RecordsError {
     Header(PathBuf),
     #[error("Unreasonable length = {len} of the record at byte {offset}")]
     Length { offset: u64, len: i32 },
-    /// The message matches Java ZooKeeper's, so it omits the offset.
+    /// The file ends in the middle of a record. The error message starts with Java ZooKeeper's wording, and adds the
+    /// byte offset.
     #[error("Last transaction was partial, at byte {0}")]
     Partial(u64),
     #[error("The record at byte {offset} is not a transaction: {error}")]
@@ -51,7 +52,7 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Returns the checksum that the body should have.
+    /// Computes the correct checksum for the record's body.
     pub(super) fn right_checksum(&self) -> i64 {
         simd_adler32::adler32(&&*self.body).into()
     }

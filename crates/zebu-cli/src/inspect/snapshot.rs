@@ -165,7 +165,7 @@ pub(super) fn read(
 
 struct Parts<'h> {
     handle: &'h mut dyn FnMut(Part<'_>) -> io::Result<()>,
-    /// The error from `handle` that aborted the read.
+    /// The error returned by the `handle` callback, if one stopped the reading of the snapshot.
     failed: Option<io::Error>,
 }
 

@@ -49,8 +49,9 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Acl>, AclError> {
     entries.iter().map(|entry| parse_entry(entry)).collect()
 }
 
-/// Returns whether the text after a comma continues the certificate subject at the end of `entry`. It does if it is
-/// another attribute, such as `O=Acme`, or if the comma is escaped.
+/// Returns whether the text after a comma belongs to the certificate subject at the end of `entry`, rather than
+/// starting a new ACL entry. This is the case if the text is another subject attribute, such as `O=Acme`, or if the
+/// comma is escaped.
 fn continues_subject(entry: &str, part: &str) -> bool {
     let is_attribute = || part.split(':').next().is_some_and(|name| name.contains('='));
     entry.starts_with("x509:") && parse_entry(entry).is_err() && (entry.ends_with('\\') || is_attribute())

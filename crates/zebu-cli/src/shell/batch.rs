@@ -71,7 +71,8 @@ fn read_line(lines: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bool, ShellE
     Ok(count > 0)
 }
 
-/// Prints watch events between the results, as zkCli does. Connection changes are printed only with `Format::ZkCli`.
+/// Returns a callback that prints watch events between command results, as zkCli does. It prints changes of the
+/// connection state only with `Format::ZkCli`.
 fn announce(format: Format) -> Announce {
     if format == Format::ZkCli {
         return zk_cli::announce();
@@ -80,7 +81,7 @@ fn announce(format: Format) -> Announce {
         if matches!(event, super::client::Event::State(_)) {
             return;
         }
-        // Ignore errors: if the output is closed, the next command reports it.
+        // Ignore write errors. If the output stream is closed, the next command will report that.
         let _ = writeln!(io::stdout(), "{}", events::shown(event, chroot, format));
     })
 }

@@ -234,7 +234,8 @@ pub(crate) enum UsageError {
     /// The history has no line with this number. The message matches Java ZooKeeper's.
     #[error("Command index out of range")]
     Redo,
-    /// The line to repeat is itself a `redo`, which could loop forever. The message matches Java ZooKeeper's.
+    /// The history line that `redo` should repeat is itself a `redo` command, which could loop forever. The error
+    /// message matches Java ZooKeeper's.
     #[error("No redoing redos")]
     RedoOfRedo,
     /// The path is invalid.
@@ -286,7 +287,8 @@ impl UsageError {
     }
 }
 
-/// Returns whether an extra word is a version in the pre-3.5 ZooKeeper syntax, as in `delete /a 3`.
+/// Returns whether an extra argument is a node version number. ZooKeeper accepted this syntax before 3.5, as in `delete
+/// /a 3`.
 fn is_old_version(spec: &Spec, word: &str) -> bool {
     spec.last_option() == Some("v") && word.parse::<i32>().is_ok()
 }
@@ -414,9 +416,9 @@ impl Given {
         })
     }
 
-    /// Handles extra words after the last argument. Before ZooKeeper 3.5, a watch or version was passed as a bare
-    /// trailing word rather than an option. zkCli now ignores a trailing version and changes the node unconditionally.
-    /// This shell does the same only in zkCli compatibility mode, and otherwise rejects the command.
+    /// Handles extra words after the last argument. Before ZooKeeper 3.5, a watch flag or node version was passed as a
+    /// trailing word rather than as an option. Current zkCli ignores a trailing version and changes the node without
+    /// checking its version. This shell does the same in zkCli compatibility mode, and otherwise rejects the command.
     fn take_surplus(&mut self, surplus: Surplus) -> Result<Option<String>, UsageError> {
         let command = self.spec.name;
         let words = std::mem::take(&mut self.surplus);
@@ -704,7 +706,8 @@ impl Given {
         }
     }
 
-    /// Returns the watcher type selected by the options. If several are given, zkCli's order of precedence applies.
+    /// Returns the watcher type selected by the options. If several type options are given, picks the same one as zkCli
+    /// would.
     fn watcher_type(&self) -> WatcherType {
         if self.has("c") {
             WatcherType::Children

@@ -40,7 +40,7 @@ pub(crate) struct Context {
     client: Option<Client>,
     announce: Announce,
     show_events: Arc<AtomicBool>,
-    /// Whether [`Context::first_connection`] has already returned this session's connection event.
+    /// Whether [`Context::first_connection`] has already reported that this session is connected.
     is_greeted: bool,
     /// The lines that the user has entered. They may contain invalid UTF-8.
     history: Vec<Vec<u8>>,
@@ -92,8 +92,8 @@ impl Context {
         Ok(self.client.insert(client))
     }
 
-    /// Waits for the session's first connection and returns the event for it. Returns `None` on later calls, or if
-    /// events are not shown.
+    /// Waits until the session connects for the first time, and returns the resulting state change event. Returns
+    /// `None` on later calls, or if the shell is not displaying events.
     ///
     /// # Errors
     /// If the session was closed, or no server can be reached.

@@ -162,7 +162,8 @@ impl ShellError {
         Self::Client { error, target }
     }
 
-    /// Returns whether the reader of the output has closed the pipe. This does not count as a failure.
+    /// Returns whether this error means that the program reading our output has closed the pipe. That does not count as
+    /// a failure.
     pub(crate) fn is_broken_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
     }

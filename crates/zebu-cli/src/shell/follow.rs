@@ -31,7 +31,7 @@ pub(super) fn run(
     let (sender, events) = sync_channel(EVENTS_MAX);
     let announce = Arc::new(move |event: &Event, chroot: &super::path::Chroot| {
         let text = events::shown(event, chroot, format);
-        // Ignore errors: sending fails only if the receiver has already returned with an error.
+        // Ignore errors: sending fails only if the loop that prints the events has already ended with an error.
         let _ = sender.send((event.clone(), text));
     });
     let mut context = Context::open(settings, servers, announce)?;

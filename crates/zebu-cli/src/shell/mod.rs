@@ -151,9 +151,10 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Reads all keys, certificates and passwords. With `--zkcli`, a failed login is not fatal if only the Java client
-    /// settings asked for it: the commands then run unauthenticated, as in zkCli. Those settings may be meant for a
-    /// server, and name files that other users cannot read.
+    /// Reads all keys, certificates and passwords. With `--zkcli`, a failed login is not fatal if the login comes from
+    /// the Java client settings rather than from command-line options. The commands then run unauthenticated, as in
+    /// zkCli. This is allowed because those settings may be meant for a server, and may refer to files that only the
+    /// server's user can read.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

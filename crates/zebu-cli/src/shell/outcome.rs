@@ -56,7 +56,7 @@ pub(crate) enum Outcome {
     Warning(String),
     /// Human-readable text, such as help.
     Text(String),
-    /// Text that appears under the field `name` in JSON output.
+    /// A text result. In JSON output, `name` is the field name and `text` is its value.
     Named { name: &'static str, text: String },
     /// A session was opened.
     Connected { servers: String, session: SessionId },

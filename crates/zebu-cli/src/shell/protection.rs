@@ -80,8 +80,8 @@ pub(crate) enum ProtectionError {
     /// An option has no effect without TLS.
     #[error("{0} needs TLS: add --trust-store FILE")]
     WithoutTls(&'static str),
-    /// The client does not download revocation lists, because it may exit before the download is complete. Only servers
-    /// download them.
+    /// The settings require downloading certificate revocation lists, which only servers do. The client does not,
+    /// because it may exit before the download completes.
     #[error("revoked certificates are only recognized with zookeeper.ssl.crl.location, the file with revocation lists")]
     Revocation,
     /// The credentials cannot be read, or the Kerberos login failed.

@@ -23,12 +23,14 @@ const STATS: &str = "zookeeper_stats";
 const NODES: &str = "count";
 const BYTES: &str = "bytes";
 
-/// The values in a quota's limits node or usage node, keyed by name. A missing value is treated as −1.
+/// A quota's limits or current usage, keyed by name. Each of the two is stored in its own ZooKeeper node. A missing
+/// value is treated as −1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Numbers(BTreeMap<String, i64>);
 
 impl Numbers {
-    /// Parses the data in a quota's limits node or usage node. Missing or invalid numbers are treated as −1.
+    /// Parses the data of the node that stores a quota's limits or its current usage. Missing or invalid numbers are
+    /// treated as −1.
     fn parse(data: &[u8]) -> Self {
         let text = String::from_utf8_lossy(data);
         let pairs = text.split([',', ';']).filter_map(|pair| {
@@ -40,8 +42,8 @@ impl Numbers {
         Self(pairs.collect())
     }
 
-    /// Formats the values as quota node data: the node count and byte count, then an extra `=`, then the values added
-    /// in newer versions. Old servers ignore everything after the extra `=`.
+    /// Serializes the values for storage in a quota node. The node count and byte count come first. Values that newer
+    /// ZooKeeper versions added follow after an extra `=`, and old servers ignore everything after that `=`.
     pub(crate) fn to_text(&self) -> String {
         let mut text = format!("{NODES}={},{BYTES}={}", self.number(NODES), self.number(BYTES));
         let others: Vec<_> = self
@@ -88,7 +90,7 @@ pub(crate) struct Quota<'a> {
     shown: &'a str,
     /// The full path on the server, including the chroot.
     path: String,
-    /// The node below `/zookeeper/quota` whose children contain the limits and the usage.
+    /// Path of this quota's node under `/zookeeper/quota`. Its child nodes store the quota's limits and current usage.
     place: String,
 }
 
@@ -158,8 +160,8 @@ impl<'a> Quota<'a> {
         Ok(())
     }
 
-    /// Creates the quota's nodes: first the ancestors, then the limits node, and finally the usage node, which the
-    /// server then keeps up to date.
+    /// Creates the nodes that store a quota: first their ancestors, then the node for the limits, and finally the node
+    /// for the current usage. The server then keeps the usage node up to date.
     fn create(&self, limits: &[(Limit, i64)]) -> Result<(), ShellError> {
         let mut numbers = Numbers::default();
         for limit in [Limit::SoftNodes, Limit::SoftBytes, Limit::HardNodes, Limit::HardBytes] {

@@ -327,8 +327,8 @@ impl Nodes<'_> {
             ttl_ms,
         } = create;
         let full = self.chroot.full(path);
-        // A sequential node created at `/` in a chroot is named by its sequence number alone. Append a slash to the
-        // chroot path, so that the server creates a child of the chroot node rather than a sibling.
+        // With a chroot, a sequential node created at `/` has only its sequence number as its name. Append a slash to
+        // the full server path, so that the server creates a child of the chroot node rather than a sibling.
         let full = if path.as_str() == "/" && !self.chroot.is_root() && mode.is_sequential() {
             format!("{full}/")
         } else {

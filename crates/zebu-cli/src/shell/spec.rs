@@ -92,8 +92,8 @@ impl Spec {
         })
     }
 
-    /// Returns the option that, before ZooKeeper 3.5, could be passed as a bare trailing word. Scripts still contain
-    /// commands such as `ls / watch` and `delete /a 3`.
+    /// Returns the option that this command accepted as a plain trailing argument before ZooKeeper 3.5. Scripts still
+    /// use that syntax, as in `ls / watch` and `delete /a 3`.
     pub(crate) const fn last_option(&self) -> Option<&'static str> {
         match self.verb {
             Verb::Get | Verb::Ls | Verb::Stat => Some("w"),

@@ -107,8 +107,8 @@ pub(crate) fn walk(
     }
 }
 
-/// Sends getChildren in advance for the nodes that will be visited next. If sending fails, the request is sent again
-/// when its reply is needed.
+/// Pipelines `getChildren` requests for the nodes that will be visited next. A request that cannot be sent now is sent
+/// again when the walk reaches its node.
 fn ask_ahead(client: &Client, level: &mut VecDeque<Unvisited>, watch: bool, asked: &mut usize) {
     for node in level.iter_mut().take(AHEAD) {
         if *asked >= 2 * AHEAD {

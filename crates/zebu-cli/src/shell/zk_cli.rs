@@ -52,7 +52,8 @@ impl Shell {
         Ok(())
     }
 
-    /// Prints the same greeting as zkCli, because scripts skip a fixed number of lines.
+    /// Prints the same greeting as zkCli, because scripts that parse the output skip a fixed number of lines at the
+    /// start.
     pub(super) fn greet(&self, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out, "Connecting to {}", self.servers)?;
         if self.command.is_empty() {
@@ -86,8 +87,9 @@ fn milliseconds(text: &str) -> Result<u32, UsageError> {
     })
 }
 
-/// Prints events, including connection changes, between command results. The exception is a session's first connection
-/// event: the command thread prints it ([`Context::first_connection`]), so that it always precedes the first result.
+/// Returns a callback that prints events, including connection state changes, between command results. It skips the
+/// event for a session's first connection. The thread that runs commands prints that one (see
+/// [`Context::first_connection`]), so that it always appears before the first result.
 pub(super) fn announce() -> Announce {
     let is_lost = AtomicBool::new(false);
     Arc::new(move |event, chroot| {
@@ -102,7 +104,7 @@ pub(super) fn announce() -> Announce {
             Event::Watch { .. } | Event::Removed(..) => true,
         };
         if was_lost {
-            // Ignore errors: if the output is closed, the next command reports it.
+            // Ignore write errors. If the output stream is closed, the next command will report that.
             let _ = writeln!(io::stdout(), "{}", events::shown(event, chroot, Format::ZkCli));
         }
     })

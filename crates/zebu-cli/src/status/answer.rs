@@ -6,7 +6,8 @@ use std::time::SystemTime;
 
 use zebu_proto::quorum::QuorumConfig;
 
-/// Maximum number of lines to parse in a `hash` response. Servers keep the digests for 1024 transactions.
+/// Maximum number of lines to parse in the response to the `hash` command. Each line holds the tree digest after one
+/// transaction, and servers keep 1024 of these.
 const DIGESTS_MAX: usize = 1024;
 /// Maximum number of settings to keep from a `conf` response. Servers report about 20.
 const SETTINGS_MAX: usize = 100;
@@ -146,12 +147,12 @@ fn product(version: &str) -> String {
 /// Fields parsed from an `mntr` response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Monitored {
-    /// Number of synchronized voting followers. Only leaders report this.
+    /// Number of voting followers that are in sync with the leader. Only leaders report this.
     pub(crate) synced_voters: Option<u64>,
     /// Number of synchronized observers that are connected directly to the leader.
     pub(crate) synced_observers: Option<u64>,
-    /// Number of digest mismatches since the server started. A mismatch means that the server's tree digest differed
-    /// from the leader's after a transaction.
+    /// How many times since startup the digest (checksum) of this server's tree has differed from the leader's after a
+    /// transaction.
     pub(crate) digest_mismatches: Option<u64>,
     /// Approximate size of the server's tree, in bytes.
     pub(crate) data_bytes: Option<u64>,
@@ -204,9 +205,9 @@ fn ahead_of_this_machine(clock_ms: u64) -> Option<i64> {
 pub(crate) struct Configured {
     /// The server's id, from the `serverId` line.
     pub(crate) sid: Option<i64>,
-    /// The server list. Empty for a standalone server.
+    /// The ensemble's membership list. Empty for a standalone server.
     pub(crate) list: QuorumConfig,
-    /// Setting names and values, from all response lines that precede the server list.
+    /// Setting names and values, taken from the response lines that precede the ensemble's membership list.
     pub(crate) settings: BTreeMap<String, String>,
 }
 
@@ -236,7 +237,7 @@ pub(crate) fn conf(text: &str) -> Result<Configured, Refusal> {
     })
 }
 
-/// Tree digests after recent transactions, keyed by zxid.
+/// The digest (checksum) of the server's tree after each recent transaction, keyed by zxid.
 pub(crate) type Digests = BTreeMap<u64, i64>;
 
 /// Parses the response to `hash`.

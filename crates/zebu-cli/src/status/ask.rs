@@ -12,9 +12,9 @@ use crate::shell::client::{Channel, Client, ClientConfig, Protection, Server, le
 
 /// Maximum response size in bytes. An `mntr` response is about 30 KiB.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Maximum size of the server list in [`CONFIG`], in bytes.
+/// Maximum size, in bytes, of the ensemble membership list that is stored in the [`CONFIG`] node.
 const NODE_BYTES_MAX: usize = 1 << 20;
-/// Delay between queries to a server that has not caught up yet.
+/// Polling interval for a server that has not caught up with the leader yet.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Path of the node that contains the server list.
 const CONFIG: &str = "/zookeeper/config";
@@ -53,7 +53,8 @@ impl Ask {
     fn query(&self, server: &Server) -> Seen {
         let served = self.word(server, "srvr").and_then(|text| answer::srvr(&text));
         if let Err(refusal @ (Refusal::Silent(_) | Refusal::Nonsense(_))) = &served {
-            // Do not send the other commands, because each of them would fail in the same way.
+            // The server did not send a usable response to `srvr`. Skip the other commands, because they would fail in
+            // the same way.
             let refusal = refusal.clone();
             return Seen {
                 server: server.clone(),
@@ -89,7 +90,7 @@ impl Ask {
         });
     }
 
-    /// Queries these servers again for their tree digests.
+    /// Fetches fresh tree digests (checksums) from each server that returned digests before.
     pub(crate) fn query_digests_again(&self, seen: &mut [Seen]) {
         thread::scope(|scope| {
             for seen in seen.iter_mut().filter(|seen| seen.digests.is_ok()) {

@@ -78,7 +78,8 @@ impl Status {
         };
         let report = ask.check_ensemble(&servers);
         let text = if self.json { report.json() } else { report.text() };
-        // Ignore errors: the reader may have closed the pipe early, and the exit code is still correct.
+        // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
+        // still correct.
         let _ = io::stdout().write_all(text.as_bytes());
         match report.is_well() {
             true => ExitCode::SUCCESS,
@@ -130,8 +131,8 @@ impl Ask {
         Report::new(list, seen, target)
     }
 
-    /// Returns the newest server list among the responses. Returns an empty list if no server sent one, which is correct
-    /// for a standalone server.
+    /// Returns the newest ensemble membership list that any server reported. Returns an empty list if no server
+    /// reported one, which is normal for a standalone server.
     fn newest_list(&self, seen: &[Seen]) -> QuorumConfig {
         let lists = seen.iter().filter_map(|one| Some(&one.configured.as_ref().ok()?.list));
         if let Some(newest) = lists.max_by_key(|list| (list.version, list.members.len()))

@@ -27,7 +27,7 @@ const HEADS: [&str; 12] = [
     "LAG",
 ];
 
-/// All servers' responses, and the resulting verdict.
+/// The responses from all queried servers, and the problems found in them.
 #[derive(Debug)]
 pub(crate) struct Report {
     list: QuorumConfig,
@@ -38,7 +38,8 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// Checks the servers' responses. `target` is the leader's zxid when it was first queried.
+    /// Analyzes the servers' responses. `target` is the zxid that the leader reported when it was first queried; the
+    /// other servers are expected to reach it.
     pub(crate) fn new(list: QuorumConfig, seen: Vec<Seen>, target: Option<Zxid>) -> Self {
         let verdict = verdict::judge(&list, &seen, target);
         Self {
@@ -201,16 +202,16 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server at `zxid` is behind the zxid that the leader first reported. Returns
-    /// `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
+    /// Returns how many transactions a server at `zxid` lags behind the leader, using the leader's zxid from the first
+    /// query. Returns `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();
         is_comparable.then(|| target.0.saturating_sub(zxid.0))
     }
 
-    /// Returns the latest transaction for which both this server and the leader have a tree digest, and whether the
-    /// digests match.
+    /// Compares this server's tree digest (checksum) with the leader's, at the latest transaction for which both have
+    /// one. Returns that transaction's zxid and whether the digests match.
     fn compared(&self, one: &Seen) -> Option<(Zxid, bool)> {
         let (leader, _) = verdict::leader(&self.seen)?;
         verdict::compared(leader, one)

@@ -156,8 +156,8 @@ fn late_server_and_different_trees_and_lists_are_problems() {
     let mut seen = three();
     seen[2].digests = Ok(Digests::from([(EPOCH, 7), (EPOCH + 128, 9), (EPOCH + 256, 1)]));
     check(&seen, &["the trees of zk2:2181 and zk3:2181 differ after 0x200000080"]);
-    // If a server has only older digests, the comparison uses the latest transaction that both servers have a digest
-    // for.
+    // If one server lacks tree digests for the newest transactions, the comparison uses the latest transaction for
+    // which both servers have a digest.
     seen[2].digests = Ok(Digests::from([(EPOCH, 7)]));
     check(&seen, &[]);
 
@@ -203,7 +203,8 @@ fn servers_that_allow_only_srvr_are_checked_with_what_is_known() {
         one.configured = Err(Refusal::NotAllowed);
         one.digests = Err(Refusal::NotAllowed);
     }
-    // Server ids come from the `conf` response. Without it, the check matches members by address.
+    // A server reports its id in its response to `conf`. Without that response, servers are matched to ensemble members
+    // by address.
     let verdict = check(&seen, &[]);
     assert!(verdict.notes[0].starts_with("zk2:2181 does not report how many followers"));
     assert!(verdict.notes[1].starts_with("zk1:2181 does not answer mntr, conf, hash: for a complete check"));

@@ -23,8 +23,9 @@ pub(crate) struct Verdict {
     has_selection: bool,
 }
 
-/// Finds a queried server's entry in the server list, matching by reported server id, client address or host. The host
-/// is used only if no other member or queried server shares it.
+/// Finds the ensemble member that corresponds to a queried server. Matches by the id that the server reported, by
+/// client address, or by host name. The host name is used only if no other member or queried server is on the same
+/// host.
 pub(crate) fn member_of(list: &QuorumConfig, seen: &[Seen], index: usize) -> Option<Sid> {
     let one = &seen[index];
     if let Ok(configured) = &one.configured {
@@ -72,9 +73,9 @@ pub(crate) struct Known {
     pub(crate) port: u16,
 }
 
-/// Returns the addresses at which to query members. The server list omits TLS-only ports, and may lack other client
-/// ports too. If it has no suitable port for a member, the member is assumed to use the same port as the `known`
-/// server, because ensembles usually use the same port on every host.
+/// Returns the addresses at which to query the ensemble's members. The membership list omits TLS-only ports, and may
+/// lack other client ports too. If a member's port is missing, assumes the port of `known`, a server whose address is
+/// already known. Ensembles usually use the same port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,
@@ -108,13 +109,14 @@ fn leaders(seen: &[Seen]) -> impl Iterator<Item = (&Seen, &Served)> {
     served.filter(|(_, served)| served.mode == Mode::Leader)
 }
 
-/// Checks the servers' responses. `target` is the leader's zxid when it was first queried.
+/// Analyzes the servers' responses. `target` is the zxid that the leader reported when it was first queried; the other
+/// servers are expected to reach it.
 pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
     judge_into(Verdict::default(), list, seen, target)
 }
 
-/// Checks the responses from the servers that the user selected. Other servers in the server list are reported as a
-/// note, not as a problem.
+/// Analyzes the responses from the servers that the user selected. The ensemble's remaining members are mentioned in a
+/// note, and do not count as a problem.
 pub(crate) fn judge_selection(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
     let verdict = Verdict {
         has_selection: true,
@@ -148,8 +150,9 @@ impl Verdict {
         self.notes.push(text);
     }
 
-    /// Reports servers that were not queried. This is normally a problem. It is only a note if the user chose which
-    /// servers to check, or if `is_excused` is set (the server list has no client ports).
+    /// Reports that some members were not queried. This normally counts as a problem. It is just an informational note
+    /// if the user chose which servers to check, or if `is_excused` is set, which means that the membership list has no
+    /// client ports to query.
     fn unasked(&mut self, text: String, is_excused: bool) {
         self.is_partial = true;
         match is_excused || self.has_selection {
@@ -310,7 +313,8 @@ impl Verdict {
         let mut known = known.peekable();
         let Some((first, list)) = known.next() else { return };
         for (other, theirs) in known {
-            // Do not compare server list versions: they are meaningful only if the ensemble uses reconfiguration.
+            // Compare the servers in the two membership lists, not the lists' version numbers. Those are meaningful
+            // only if the ensemble uses dynamic reconfiguration.
             if !list.has_same_servers(theirs) {
                 self.problem(format!(
                     "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \
@@ -428,8 +432,8 @@ fn follows(one: &Seen) -> bool {
     served.is_ok_and(|served| matches!(served.mode, Mode::Follower | Mode::Observer))
 }
 
-/// Returns whether the server's id is unknown. Such a server could be any member, unless its address is in the server
-/// list.
+/// Returns whether the server failed to report its id. Unless its address appears in the membership list, there is no
+/// way to tell which ensemble member it is.
 const fn is_nameless(one: &Seen) -> bool {
     one.configured.is_err()
 }

@@ -38,7 +38,7 @@ impl Word {
     pub(crate) fn run(&self) -> ExitCode {
         match self.answer() {
             Ok(text) => {
-                // Ignore errors: a closed output must not change the exit code.
+                // Ignore write errors, so that a closed output stream does not change the exit code.
                 let _ = io::stdout().write_all(&text);
                 match answer::is_refusal(&String::from_utf8_lossy(&text)) {
                     true => ExitCode::FAILURE,

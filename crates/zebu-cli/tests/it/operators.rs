@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Configuration files as written by a Kubernetes operator or for a container image.
 struct Operator {
     config: &'static str,
-    /// Path to the directory containing all the key stores, as it appears in `config`.
+    /// The directory that contains all the key stores, written as it appears in the `config` text.
     folder: &'static str,
     /// Paths of key stores and trust stores in `folder`, with their passwords.
     stores: &'static [(&'static str, &'static str)],
@@ -27,8 +27,8 @@ struct Operator {
     jaas: &'static str,
 }
 
-/// Returns a loopback address that no other test uses. On 127.0.0.1, an outgoing connection could grab a chosen port
-/// before the server binds it.
+/// Returns a loopback address that no other test uses. On 127.0.0.1, an outgoing connection could take the port that
+/// the test picked for a server before that server binds it.
 fn own_address() -> Ipv4Addr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let [_, _, high, low] = std::process::id().to_be_bytes();

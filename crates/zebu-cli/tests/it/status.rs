@@ -28,7 +28,8 @@ impl Drop for Ensemble {
 }
 
 impl Ensemble {
-    /// Starts the servers. `client` maps a server's client address to the last part of its line in the server list.
+    /// Starts the servers. The `client` callback takes a server's client address, and returns the text to put at the
+    /// end of that server's `server.N` configuration line.
     fn start(client: impl Fn(SocketAddr) -> String, more: &str) -> Self {
         // Bind all ports at once so that they are distinct, then release them before the servers start.
         let held: Vec<TcpListener> = (0..9)
@@ -184,8 +185,9 @@ fn status_of_one_server_finds_the_whole_ensemble() {
 #[test]
 fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
     let ensemble = Ensemble::start(|_| String::new(), "4lw.commands.whitelist=srvr");
-    // The server list has no client ports, all servers run on the same host, and none of them reports its id. So `zebu
-    // status` cannot match servers to list entries, and only verifies that there are three of each.
+    // The membership list has no client ports, all servers run on the same host, and none of them reports its id. `zebu
+    // status` therefore cannot tell which server is which member. It only verifies that three servers responded and
+    // that the list has three members.
     let document = ensemble.until(&ensemble.all(), |document| document["ok"] == true);
     assert_eq!(document["list"]["members"].as_array().unwrap().len(), 3, "{document:#}");
     let has_note = |document: &Value, words: &str| {

@@ -183,8 +183,8 @@ fn words_show_the_clients_of_the_port_that_they_are_sent_to() {
         .read_line(&mut created)
         .unwrap();
     assert_eq!(created, "Created /a\n");
-    // The `cons` response shows a last operation only for clients with a session, so `zebu word`'s own connections do
-    // not affect this check.
+    // The `cons` command lists all connections, but shows the last operation only for those with a session. `zebu word`
+    // opens no session, so its own connections do not affect this check.
     let last_operation = |at: &str, options: &[&str]| {
         let output = zebu(&[&["word", "cons", at], options].concat(), &[]);
         let (_, rest) = stdout(&output).split_once(",lop=")?;

@@ -16,8 +16,8 @@ pub(super) type Key = usize;
 /// A connection and its pending requests, in arrival order.
 pub(super) struct Client<C> {
     pub(super) conn: C,
-    /// The last transaction prepared or received before the connection was admitted. Only later transactions can result
-    /// from requests on this connection.
+    /// The newest transaction that this server knew of when it accepted the connection. Any transaction that results
+    /// from a request on this connection has a higher zxid.
     pub(super) since: Zxid,
     pub(super) queue: VecDeque<Queued>,
 }
@@ -33,7 +33,8 @@ impl<C> Client<C> {
     }
 }
 
-/// A server's clients and their sessions. Discarded when the server's role ends.
+/// A server's clients and their sessions. This state is discarded when the server's role changes, for example when it
+/// loses its leader.
 pub(super) struct Clients<C> {
     /// Global sessions, which are known to all servers.
     pub(super) sessions: SessionTracker,
@@ -46,10 +47,12 @@ pub(super) struct Clients<C> {
     bound: BTreeMap<SessionId, ConnId>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// For each sync that the leader or its quorum has not confirmed yet, the connection that sent it. Oldest first.
+    /// The connection that sent each pending `sync` request, oldest first. These requests are waiting for confirmation
+    /// from the leader or, on the leader, from a quorum.
     syncs: VecDeque<ConnId>,
-    /// Clients whose next reply must wait until a transaction is applied, because of a sync or because of writes from
-    /// their earlier connections. Sorted by zxid, so lookups stay fast even when many clients are waiting.
+    /// Clients whose next reply is held back until a specific transaction is applied, each with that transaction's
+    /// zxid. A client waits here after a `sync` request, or if writes from its earlier connections are still in flight.
+    /// Sorted by zxid, so that lookups stay fast even when many clients are waiting.
     syncs_due: BTreeSet<(Zxid, Key)>,
 }
 
@@ -101,7 +104,8 @@ impl<C: Connection> Clients<C> {
         key
     }
 
-    /// Removes a connection. Returns its client, and whether it was still the session's active connection.
+    /// Removes a connection. Returns its client state, and whether its session was still using this connection rather
+    /// than a newer one.
     pub(super) fn remove(&mut self, conn: ConnId) -> Option<(Client<C>, bool)> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();
@@ -115,7 +119,8 @@ impl<C: Connection> Clients<C> {
             }
         }
         if self.keys.is_empty() {
-            // Free the memory: after serving 100,000 clients, these lists take up several megabytes.
+            // Free the memory held by the connection tables. After serving 100,000 clients, they take up several
+            // megabytes.
             (self.slots, self.free) = (Vec::new(), Vec::new());
         }
         let client = client?;
@@ -206,8 +211,8 @@ impl<C: Connection> Clients<C> {
         self.syncs.push_back(conn);
     }
 
-    /// Records that the oldest sync has been confirmed. The client gets its reply once all transactions up to `wanted`
-    /// are applied. Returns `false` if no sync is waiting.
+    /// Records that the leader or its quorum has confirmed the oldest pending `sync` request. The client gets its reply
+    /// once all transactions up to `wanted` are applied. Returns `false` if no `sync` is pending.
     pub(super) fn synced(&mut self, wanted: Zxid) -> bool {
         let Some(conn) = self.syncs.pop_front() else {
             return false;
@@ -232,7 +237,7 @@ impl<C: Connection> Clients<C> {
         self.syncs_due.insert((due, key));
     }
 
-    /// Returns the next waiting connection whose awaited transaction has been applied.
+    /// Returns the next connection that was waiting for a transaction that has now been applied.
     pub(super) fn next_synced(&mut self, applied: Zxid) -> Option<Key> {
         let (due, _) = self.syncs_due.first()?;
         if *due > applied {
@@ -241,7 +246,7 @@ impl<C: Connection> Clients<C> {
         self.syncs_due.pop_first().map(|(_, key)| key)
     }
 
-    /// Returns the next global session that has expired. See [`SessionTracker::next_expired`].
+    /// Returns the next expired global (ensemble-wide) session, as determined by [`SessionTracker::next_expired`].
     pub(super) fn next_expired(&mut self, now: Millis, budget: &mut usize) -> Option<Expired> {
         let (slots, keys, bound) = (&self.slots, &self.keys, &self.bound);
         let is_waiting = |session| is_waiting(slots, keys, bound, session);

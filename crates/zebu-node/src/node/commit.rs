@@ -1,6 +1,6 @@
-//! Transactions in flight: those that have been prepared or received but not yet applied. This module logs them,
-//! applies them once they are committed, and sends the replies. Transactions stay in flight even when the server's role
-//! ends.
+//! Handles transactions in flight: those that this server has created or received from the leader, but has not applied
+//! yet. This module logs them, applies them once they are committed, and sends the replies. They remain in flight even
+//! if the server stops leading or following.
 
 use alloc::collections::VecDeque;
 use core::cell::{RefCell, RefMut};
@@ -31,7 +31,7 @@ pub(super) struct InFlight {
     pub(super) requester: Option<Requester>,
 }
 
-/// The transactions that this server has prepared or received, but not applied yet.
+/// The transactions that this server has created or received from a leader, but has not applied yet.
 pub(super) struct History {
     /// The last transaction prepared by this server or received from a leader.
     pub(super) last_prepared: Zxid,
@@ -49,12 +49,12 @@ pub(super) struct History {
     is_logging: bool,
     /// The last durable transaction in this server's log.
     logged: Zxid,
-    /// Whether the tree can be restored from the files on disk plus the transactions logged afterwards. `false` for a
-    /// tree received from a leader, until that tree is saved to disk.
+    /// Whether the files on disk, together with the pending log writes, are enough to restore the tree. After a tree is
+    /// received from a leader, this is `false` until that tree is saved to disk.
     is_from_disk: bool,
     pub(super) digests: Digests,
-    /// The zxid with counter 0 of the last epoch in which this server had a leader. No transaction has this zxid, but
-    /// Java leaders report it to clients as the last zxid.
+    /// The zxid that marks the start of the most recent epoch in which this server had a leader. Its counter is 0. No
+    /// transaction has this zxid, but Java leaders report it to clients as their last zxid.
     pub(super) begun: Zxid,
 }
 
@@ -102,8 +102,8 @@ impl History {
 
     /// Removes and returns the clients waiting for transactions in flight. Called when the server's role ends.
     pub(super) fn take_requesters(&mut self) -> impl Iterator<Item = Requester> + '_ {
-        // `last_prepared` may be the first zxid of an epoch, which no transaction has. Reset it to the zxid of the last
-        // real transaction.
+        // `last_prepared` may hold the zxid that marks the start of an epoch, which belongs to no transaction. Reset it
+        // to the zxid of the last real transaction.
         let last = self.in_flight.back();
         self.last_prepared = last.map_or(self.applied, |in_flight| in_flight.record.header.zxid);
         self.in_flight
@@ -211,7 +211,8 @@ impl<C: Connection> Node<C> {
         Ok(host.log(batch)?.and_then(|batch| self.logged(batch)))
     }
 
-    /// Treats prepared transactions as logged without writing them to disk. Returns the last one.
+    /// Treats the transactions that are waiting to be logged as logged, without writing them to disk. Returns the zxid
+    /// of the last one.
     pub fn skip_log(&mut self) -> Option<Zxid> {
         let batch = self.next_batch()?;
         let last = batch.last_zxid();
@@ -242,15 +243,15 @@ impl<C: Connection> Node<C> {
         self.common.history.logged
     }
 
-    /// Records that the tree and the files on disk are back in sync after one of them was replaced. The log ends with
-    /// `last`.
+    /// Records that the in-memory tree matches the files on disk again, after either the tree or the files were
+    /// replaced. `last` is the last transaction in the log.
     pub const fn log_ends_with(&mut self, last: Zxid) {
         self.common.history.logged = last;
         self.common.history.is_from_disk = true;
     }
 
-    /// Returns whether the tree can be restored from the files on disk plus the transactions logged afterwards. For a
-    /// tree received from a leader, this is `false` until [`Node::log_ends_with`] is called.
+    /// Returns whether the files on disk, together with the pending log writes, are enough to restore the tree. After a
+    /// tree is received from a leader, this is `false` until [`Node::log_ends_with`] is called.
     #[must_use]
     pub const fn is_from_disk(&self) -> bool {
         self.common.history.is_from_disk
@@ -270,8 +271,8 @@ impl<C: Connection> Node<C> {
         self.commit_all(host, true)
     }
 
-    /// Applies all committed transactions and sends the replies. `may_snapshot` is passed on to the host: see
-    /// [`Progress::may_snapshot`].
+    /// Applies all committed transactions and sends the replies. `may_snapshot` says whether a snapshot may be started
+    /// now, and is passed to the `Host` as [`Progress::may_snapshot`].
     ///
     /// # Errors
     /// If the server cannot continue from its new state.
@@ -354,8 +355,9 @@ impl<C: Connection> Node<C> {
         if digests.counts(zxid)
             && let Verdict::Different(divergence) = replica.tree.verify(record)
         {
-            // If this server prepared the transaction, a digest mismatch is a bug. If another server prepared it, one
-            // of the two servers' trees was already wrong beforehand.
+            // A mismatch means that the tree's digest (checksum) differs from the one recorded in the transaction. If
+            // this server created the transaction, that is a bug. If another server created it, one of the two servers'
+            // trees was already wrong.
             let is_own = matches!(self.duty, Duty::Deciding(_));
             assert!(!is_own, "the tree is not what was prepared at {}", divergence.zxid);
             digests.diverged(divergence);
@@ -404,8 +406,8 @@ impl<C: Connection> Node<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// If the transaction deletes the ephemeral nodes of a closing session, returns that session. Always `None` on
-    /// servers that did not create the transaction, because only its creator reports the deleted nodes.
+    /// If the transaction deletes ephemeral nodes because their session is closing, returns that session. Returns
+    /// `None` unless this server is the leader or a standalone server, because only those report the deleted nodes.
     fn ended_session(&self, duty: &Duty<C>, in_flight: &InFlight) -> Option<SessionId> {
         let InFlight { record, requester } = in_flight;
         let session = record.header.session;
@@ -415,8 +417,8 @@ impl<C: Connection> Common<C> {
         };
         let ends = match record.txn {
             Txn::CloseSession { .. } => true,
-            // A session may have too many ephemeral nodes for one transaction, in which case some are deleted before
-            // the session is closed.
+            // A closing session may have too many ephemeral nodes to delete in one transaction. Some of them are then
+            // removed by separate delete transactions before the session is closed.
             Txn::Delete { .. } => requester.is_none() && record.header.cxid == Xid(0) && is_closing(),
             _ => false,
         };
@@ -431,7 +433,7 @@ impl<C: Connection> Common<C> {
         }
     }
 
-    /// Answers the syncs that are no longer waiting for a transaction.
+    /// Answers the `sync` requests that were waiting for transactions that have now been applied.
     fn answer_syncs(&mut self, replica: &Replica, watches: &mut WatchTable<C>, outputs: &mut impl Outputs<C>) {
         while let Some(key) = self.clients.next_synced(self.history.applied) {
             self.answer_reads(key, replica, watches, outputs);
@@ -499,7 +501,7 @@ impl<C: Connection> Common<C> {
         outputs.answered_write(&client.conn, answered, &record.txn);
     }
 
-    /// Answers a connection's requests until the next one has to wait for a transaction.
+    /// Answers a connection's queued requests in order, and stops at the first one that must wait for a transaction.
     fn answer_reads(
         &mut self,
         key: Key,
@@ -578,8 +580,8 @@ fn changed_nodes(record: &TxnRecord, replica: &Replica) -> usize {
     }
 }
 
-/// Returns whether a request was refused because its session has moved to another server. For a multi, Java leaders
-/// report this error in one of the elements.
+/// Returns whether a request was refused because its session has moved to another server. For a multi request, Java
+/// leaders report this error in the result of one of its operations.
 fn is_moved(txn: &Txn) -> bool {
     let is_refused = |txn: &Txn| matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code());
     match txn {
@@ -594,7 +596,7 @@ struct WatchNotifier<'a, C, O> {
     outputs: &'a mut O,
     zxid: Zxid,
     settings: &'a Settings,
-    /// The session that ended, if the deletion of its ephemeral nodes must be reported.
+    /// The session whose end caused this transaction, if the deletion of its ephemeral nodes must be reported.
     ended: Option<SessionId>,
 }
 

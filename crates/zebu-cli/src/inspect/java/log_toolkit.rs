@@ -65,7 +65,7 @@ impl LogToolkit {
         match done {
             Err(InspectError::Records(error @ RecordsError::Header(_))) => {
                 out.flush()?;
-                // Ignore errors, because the exit code reports the failure as well.
+                // Ignore any error from printing the message, because the exit code also reports the failure.
                 let _ = writeln!(io::stderr(), "{error}");
                 Ok(INVALID_INVOCATION)
             }
@@ -132,7 +132,7 @@ impl LogToolkit {
         while let Some(record) = records.next()? {
             let mut checksum = record.checksum;
             if checksum != record.right_checksum() {
-                // Stop if the record is not a transaction: a server would refuse such a record even with a correct
+                // Stop if the record cannot be decoded as a transaction. A server would reject it even with a correct
                 // checksum.
                 let line = log::line(&record, &zone).map_err(|error| RecordsError::NoTransaction {
                     offset: record.offset,
@@ -274,7 +274,7 @@ fn first_letter(input: &mut dyn BufRead) -> io::Result<Option<u8>> {
     Ok(first)
 }
 
-/// Returns a line reporting the gap between two adjacent transactions in the log, if there is one.
+/// Returns a message if zxids are missing between two consecutive transactions in the log.
 fn gap(previous: Zxid, next: Zxid) -> Option<String> {
     let kind = match previous.0.checked_add(1) == Some(next.0) {
         true => return None,

@@ -47,7 +47,7 @@ pub(super) fn run(words: &[OsString], input: &mut dyn BufRead, out: &mut dyn Wri
         Ok(Tool::Comparer(comparer)) => comparer.run(input, out).map(|()| 0),
         Ok(Tool::Summary(summary)) => summary.run(out).map(|()| 0),
         Err(error) => {
-            // Ignore errors, because the exit code reports the failure as well.
+            // Ignore any error from printing the message, because the exit code also reports the failure.
             let _ = error.print();
             let is_log = words.first().is_some_and(|name| name == "TxnLogToolkit");
             Ok(match error.exit_code() {

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use zebu_store::{Disk as _, RealDisk};
 
-/// Prefix of the temporary name. Servers ignore files with this prefix, and zebu removes them when it starts.
+/// Prefix of the file's temporary name. Servers ignore files with this prefix, and a zebu server deletes them at
+/// startup.
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 
 /// A file that is being written. It is deleted unless `finish` is called, so that nobody mistakes a partial log for a
@@ -57,12 +58,13 @@ impl Write for NewFile {
 
 impl Drop for NewFile {
     fn drop(&mut self) {
-        // Ignore errors: after `finish`, the temporary file no longer exists.
+        // Ignore errors from deleting the temporary file. After `finish`, it no longer exists.
         let _ = fs::remove_file(&self.temporary);
     }
 }
 
-/// Makes a file's directory entry durable, if the file system supports it. The file is complete either way.
+/// Syncs the directory that contains a file, so that the file's name survives a crash. Some file systems do not support
+/// this, which does not affect the file's contents.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk.sync_dir(directory.unwrap_or(Path::new(".")))

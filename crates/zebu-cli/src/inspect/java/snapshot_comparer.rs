@@ -120,8 +120,8 @@ impl SnapshotComparer {
         )
     }
 
-    /// Runs the comparisons that the user requests interactively. Java ZooKeeper exits with a stack trace when the
-    /// input ends.
+    /// Runs the comparisons that the user requests interactively. Java ZooKeeper's version of this tool crashes with a
+    /// stack trace at the end of the input.
     fn answer(
         &self,
         left: &Levels,
@@ -281,7 +281,8 @@ mod tests {
         ("/solr/c", b"1"),
     ];
 
-    /// Compares `LEFT` with `RIGHT`. Returns the output lines that follow the tree totals.
+    /// Compares the test trees `LEFT` and `RIGHT`. Returns the output, without the opening lines that give each tree's
+    /// totals.
     fn compared(option: Option<&str>, input: &str) -> String {
         let ((_left_dir, left), (_right_dir, right)) = (snapshot_with(LEFT), snapshot_with(RIGHT));
         let text = |path: &Path| path.to_str().unwrap().to_owned();

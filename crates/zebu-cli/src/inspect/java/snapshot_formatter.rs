@@ -38,7 +38,7 @@ pub(super) fn run(words: &[OsString], out: &mut dyn Write) -> Result<u8, Inspect
         },
         _ => USAGE.to_owned(),
     };
-    // Ignore errors, because the exit code reports the failure as well.
+    // Ignore any error from printing the message, because the exit code also reports the failure.
     let _ = writeln!(io::stderr(), "{problem}");
     Ok(INVALID_INVOCATION)
 }

@@ -13,8 +13,8 @@ use super::servers::Server;
 /// Maximum number of encrypted bytes per read from the socket. A TLS record has at most 16 KiB of data.
 const WIRE_BYTES: usize = 32 << 10;
 
-/// A connection to a server. The owner reads from it; another thread can write through the handle returned by
-/// [`Channel::sender`].
+/// A connection to a server. The thread that owns this value reads from the connection. Another thread can write to it
+/// through the handle returned by [`Channel::sender`].
 pub(crate) struct Channel {
     sender: Sender,
     /// Buffer for encrypted bytes. Empty on a plaintext connection.
@@ -75,7 +75,8 @@ impl Channel {
             plain: Vec::new(),
             start: 0,
         };
-        // The last read of the handshake may also have returned later TLS records. Decrypt them now.
+        // The last socket read during the TLS handshake may also have returned records that follow the handshake.
+        // Decrypt them now.
         channel.decrypt(0)?;
         Ok(channel)
     }

@@ -35,7 +35,8 @@ pub(crate) fn children(body: &[u8]) -> Result<(Vec<String>, Stat), DecodeError> 
     Ok((children, Stat::decode(&mut reader)?))
 }
 
-/// Decodes a connection's identities. Each consists of a scheme and a user.
+/// Decodes the list of identities that a connection has authenticated as. Each consists of an authentication scheme and
+/// a user name.
 pub(crate) fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeError> {
     let mut reader = Reader::new(body);
     let count = reader.count("clientInfo")?.unwrap_or(0);
@@ -48,9 +49,9 @@ pub(crate) fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeErr
     Ok(identities)
 }
 
-/// Returns the index and error code of the delete that made a multi fail, or `None` if the multi succeeded. The multi
-/// must contain only deletes. Results before the failed delete have code 0, and those after it have
-/// RuntimeInconsistency.
+/// Decodes the reply to a multi request that contains only deletes. Returns the index and error code of the delete that
+/// failed, or `None` if all succeeded. In a failed reply, the operations before the failed one have code 0, and those
+/// after it have `RuntimeInconsistency`.
 pub(crate) fn deletes(body: &[u8]) -> Result<Option<(usize, i32)>, DecodeError> {
     let mut reader = Reader::new(body);
     let mut failed = None;

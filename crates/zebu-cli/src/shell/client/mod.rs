@@ -33,11 +33,12 @@ pub(crate) use watches::Removed;
 
 use session::{Reply, Session};
 
-/// Minimum request timeout; the session timeout is used instead if it is longer. The client does not close the
-/// connection when a request times out: the server handles pings and requests in order, so ping replies already show
-/// whether the server is slow or dead.
+/// Minimum time to wait for a reply. If the session timeout is longer, it is used instead. A request that times out
+/// does not close the connection, because dead servers are detected by pings. The server handles pings and requests in
+/// order, so the ping replies show whether it is dead or merely slow.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time limit for the closeSession reply. If none arrives, the session expires after its timeout.
+/// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
+/// the server.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A session with a ZooKeeper server. All calls block until the reply arrives.
@@ -378,8 +379,8 @@ impl Drop for Client {
         if let Some(thread) = self.thread.take()
             && thread.is_finished()
         {
-            // Join the thread only if it has finished. One that is still resolving a name or connecting will stop by
-            // itself shortly.
+            // Join the session's thread only if it has already finished. If it is still resolving a host name or
+            // connecting, it will soon stop by itself.
             let _ = thread.join();
         }
     }

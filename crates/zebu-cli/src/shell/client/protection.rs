@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zebu_sasl::ClientLogin;
 use zebu_tls::TlsContext;
 
-/// Default service name in a server's Kerberos principal. The host name follows it.
+/// Default service name in a server's Kerberos principal, which has the form `service/host`.
 const SERVICE: &str = "zookeeper";
 
 /// TLS and SASL settings for the connections to all servers.

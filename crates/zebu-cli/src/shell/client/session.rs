@@ -163,7 +163,8 @@ struct State {
     last_zxid: Zxid,
     last_xid: Xid,
     pending: VecDeque<Pending>,
-    /// Auth packets in flight. `None` marks a packet resent after a reconnect, which no caller is waiting on.
+    /// One entry for each authentication packet that is awaiting a reply. The entry is `None` if the packet was resent
+    /// after a reconnect, because then no caller is waiting for the reply.
     pending_auth: VecDeque<Option<Answer>>,
     auths: Vec<(String, Vec<u8>)>,
     watches: Watches,
@@ -280,7 +281,7 @@ impl Session {
             if writer.is_some() {
                 return self.send(writer, request);
             }
-            // The connection was lost right after it became available, so wait for the next one.
+            // The connection was lost again before the request could be sent, so wait for the next connection.
         }
     }
 
@@ -327,8 +328,8 @@ impl Session {
         }
     }
 
-    /// Forgets watches that no longer exist on the server, and reports an event for each. Returns whether there were
-    /// any.
+    /// Stops tracking watches that no longer exist on the server, and emits a removal event for each. Returns whether
+    /// any watches were removed.
     pub(super) fn forget_watches(&self, kind: WatcherType, path: &str) -> bool {
         let removed = self.state.lock().watches.remove(kind, path);
         for kind in &removed {
@@ -632,7 +633,8 @@ impl Session {
                 let expected = other
                     .as_ref()
                     .map_or("none".to_owned(), |pending| pending.xid.0.to_string());
-                // Put the request back among the pending ones, so that it fails when the connection is closed.
+                // The reply does not match the oldest pending request. Put that request back in the queue, so that its
+                // caller gets an error when the connection is closed.
                 state.pending.extend(other);
                 let got = header.xid;
                 return Err(Loss::UnexpectedReply { got, expected });

@@ -16,7 +16,7 @@ use super::*;
 const FRAME_BYTES_MAX: usize = 4096;
 const SESSION: SessionId = SessionId(0x0100_0000_0000_0007);
 
-/// A mock server that runs a script with one step per connection.
+/// A mock server that handles each new connection by running the next step of a test script.
 struct FakeServer {
     address: String,
     thread: JoinHandle<()>,
@@ -104,8 +104,8 @@ impl Peer {
         });
     }
 
-    /// Accepts the client's session and grants it this timeout. Returns the session id, the zxid and the password from
-    /// the connect request.
+    /// Accepts the client's connect request and grants the given session timeout. Returns the session id, the zxid and
+    /// the password that the client sent.
     fn welcome(&mut self, timeout_ms: i32) -> (SessionId, Zxid, Vec<u8>) {
         let frame = self.read_frame();
         let request = ConnectRequest::decode(&frame).unwrap();
@@ -252,7 +252,8 @@ fn random_answers_are_errors_or_values_and_never_panics() {
         }) as Step
     };
     for seed in 1..=150 {
-        // The client retries a read after a lost connection, so the server needs scripts for two connections.
+        // The client retries a read after losing its connection, so the mock server must be scripted to handle two
+        // connections.
         let server = FakeServer::start(vec![steps(seed), steps(seed + 3)]);
         let (client, _events) = server.client(5000);
         let _ = match seed % 7 {

@@ -43,8 +43,8 @@ pub(crate) enum Removed {
     Persistent,
 }
 
-/// Maximum total length of the paths in one setWatches request, in bytes. Java's client uses the same limit, which is
-/// far below any usual `jute.maxbuffer`.
+/// Maximum total length of the paths in one `setWatches` request, in bytes. The Java client uses the same limit. It is
+/// far below typical values of `jute.maxbuffer`, the server's request size limit.
 const SET_WATCHES_BYTES_MAX: usize = 128 * 1024;
 
 impl Watches {
