@@ -57,7 +57,7 @@ enum Question {
 }
 
 impl Question {
-    /// Returns this probe's URL path on the admin server, and the first word of a successful response's body.
+    /// Returns this probe's URL path on the admin server, and the first line of a successful response's body.
     const fn page(self) -> (&'static str, &'static str) {
         match self {
             Self::Ready => ("/readyz", "ready"),

@@ -59,8 +59,8 @@ impl Protection {
     }
 }
 
-/// Limits on a port's connections. There are also fixed limits: a request's headers may take up at most 64 KiB and
-/// contain at most 100 fields.
+/// Limits on a port's connections. There are also fixed limits: the request line and headers together may take up at
+/// most 64 KiB, and there may be at most 100 header fields.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Maximum number of open connections. At the limit, the server makes room for a new connection by closing the one

@@ -183,10 +183,10 @@ impl Replica {
         After::Open
     }
 
-    /// Returns how many bytes the list of children or the ACL would take up in the reply to a read, or 0 if the reply
-    /// has no such list. Returns `None` if that exceeds `bytes_max`, or if the node has too many children to read in
-    /// one call. Only these lists matter, because all other parts of a reply are either short or shared with the tree
-    /// instead of copied.
+    /// Returns roughly how many bytes the list of children or the ACL would take up in the reply to a read, or 0 if the
+    /// reply has no such list. Returns `None` if that exceeds `bytes_max`, or if the node has too many children to read
+    /// in one call. Only these lists matter, because all other parts of a reply are either short or shared with the
+    /// tree instead of copied.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
         let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {

@@ -44,8 +44,8 @@ const KNOWN: [Oid<'static>; 8] = [
 /// Why an unusual certificate was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
-    /// The certificate cannot be parsed, is signed with SHA-1, or is not allowed for the peer's role (client or
-    /// server).
+    /// The certificate cannot be parsed, is signed with SHA-1, does not qualify for this check, or may not be used for
+    /// signing handshakes or in the peer's role (client or server).
     Unsuitable,
     Expired,
     NotValidYet,

@@ -74,7 +74,7 @@ impl RecentHistory {
         }
     }
 
-    /// Injects a fault for testing: a learner that is ahead is always asked to truncate its log back to the last
+    /// Injects a fault for testing: a learner that has extra transactions is asked to truncate its log back to the last
     /// transaction of this history, even if its log may not contain that transaction.
     #[cfg(feature = "faults")]
     pub(crate) const fn truncate_anywhere(&mut self) {

@@ -74,8 +74,8 @@ pub(crate) struct Known {
 }
 
 /// Returns the addresses at which to query the ensemble's members. The membership list omits TLS-only ports, and may
-/// lack other client ports too. If a member's port is missing, assumes the port of `known`, a server whose address is
-/// already known. Ensembles usually use the same port on every host.
+/// lack other client ports too. If a member's port is missing, or `only_tls` is set, assumes the port of `known`, a
+/// server whose address is already known. Ensembles usually use the same port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,

@@ -259,8 +259,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Enters the leader role. Call this once a quorum has accepted `epoch` and this server has applied every
-    /// transaction that it has.
+    /// Enters the leader role. Call this once `epoch` is established (a quorum has synchronized with this leader) and
+    /// this server has applied every transaction that it has.
     ///
     /// # Panics
     /// If any transaction has not been applied yet.
@@ -281,8 +281,8 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the learner (follower or observer) role. Call this once the leader of `epoch` has the support of a
-    /// quorum. This server may still have committed transactions to apply.
+    /// Enters the learner (follower or observer) role. Call this once a quorum has synchronized with the leader of
+    /// `epoch`, and this server has too. This server may still have committed transactions to apply.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
         common.begin_role(replica, now);

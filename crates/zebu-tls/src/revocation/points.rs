@@ -20,8 +20,8 @@ use super::fetch::{self, Answer};
 use super::{List, block_on};
 use crate::plain_form;
 
-/// Maximum number of revocation list URLs (distribution points) to track. URLs are taken only from certificates issued
-/// by trusted CAs.
+/// Maximum number of revocation list URLs (distribution points) to track. URLs are taken from the key store and the
+/// trust store, and from peers' certificates only if a trusted CA issued them.
 const POINTS_MAX: usize = 32;
 /// Maximum number of CA certificates kept for verifying the signatures on downloaded revocation lists.
 const AUTHORITIES_MAX: usize = 1024;
