@@ -1,4 +1,5 @@
-//! `zebu health`: checks whether a server works, for probes on machines without an HTTP client.
+//! `zebu health`: checks a server's health. Readiness and liveness probes can use this command on machines that have no
+//! HTTP client.
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;

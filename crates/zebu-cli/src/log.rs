@@ -140,9 +140,9 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns the number of further lines
-    /// that were dropped because the buffer was full. Each call also signals that the lines from the previous call have
-    /// been written.
+    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many lines were dropped
+    /// since the previous call because the buffer was full. Each call also signals that the lines from the previous
+    /// call have been written.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut state = self.state.lock();
         state.is_writing = false;
@@ -194,7 +194,8 @@ fn write_out(queue: &Queue) {
     }
 }
 
-/// Writes lines, and counts those that cannot be written.
+/// The destination of the log, which is standard error except in tests. Counts the log lines that are lost, for example
+/// because the disk is full.
 struct Output<W> {
     to: W,
     /// Number of lost lines that have not been reported yet.
@@ -212,8 +213,8 @@ impl<W: Write> Output<W> {
         }
     }
 
-    /// Writes `lines`. If this is the first successful write after a failure, returns the number of lost lines so that
-    /// the caller can log it.
+    /// Writes `lines`. Returns the number of lost lines that have not been reported yet, so that the caller can log it.
+    /// Returns `None` if there are none, or if writing is still failing.
     fn write(&mut self, lines: &[u8]) -> Option<u64> {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let begun = if self.is_cut { self.to.write_all(b"\n") } else { Ok(()) };

@@ -233,11 +233,11 @@ mod tests {
 
     use super::*;
 
-    /// The contents of a snapshot without sessions, ACLs and nodes.
+    /// The body of an empty snapshot: no sessions, no ACLs and no nodes.
     const EMPTY: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\x01/";
 
-    /// A data directory with snapshots of an empty tree and log files with no records. Each file is one minute older
-    /// than the next.
+    /// A data directory with snapshots of an empty tree and log files with no records. Each file's modification time
+    /// follows its zxid: zxid 5 gives five minutes after the Unix epoch.
     struct Directory(tempfile::TempDir);
 
     impl Directory {

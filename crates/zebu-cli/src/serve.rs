@@ -246,7 +246,7 @@ fn is_on_terminal() -> bool {
 fn report(server: Option<&Server>) {
     match server {
         Some(server) => server.log_report(),
-        // The server is still starting, so the only diagnostics available for SIGQUIT are the list of threads.
+        // The server is still starting, so only the list of threads can be logged.
         None => zebu_server::log_threads(),
     }
 }

@@ -148,8 +148,8 @@ impl Client {
     }
 }
 
-/// Returns the error response that is sent if a client has closed its sending side and the request then takes too long
-/// to handle.
+/// Returns the 503 response for a request that the server has abandoned. This happens if the client half-closes the
+/// connection and no response is ready within `Limits::half_closed_time`.
 fn too_late() -> Response {
     Response::text(
         StatusCode::SERVICE_UNAVAILABLE,

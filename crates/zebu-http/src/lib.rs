@@ -34,9 +34,9 @@ pub trait Service: Send + Sync + 'static {
     /// the request has a body, the future always runs to completion.
     fn answer(&self, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 
-    /// Returns whether a new connection may keep the file descriptor that it was given. If not, the server closes
-    /// either the connection that has been idle longest or the new connection itself. By default, all descriptors are
-    /// allowed.
+    /// Returns whether the process can spare the file descriptor of a newly accepted connection. Return `false` if
+    /// descriptors are running out. The server then closes the connection that has been idle longest, or the new
+    /// connection if none has been idle long enough. The default implementation always returns `true`.
     fn may_use(&self, _descriptor: RawFd) -> bool {
         true
     }

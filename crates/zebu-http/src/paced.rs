@@ -18,8 +18,8 @@ pub(crate) struct Paced<S> {
     stream: S,
     /// How long a write may stay blocked.
     stall_time: Duration,
-    /// Times out a blocked write. After the server has closed its side of the connection, it instead limits how long
-    /// the server waits for the client to close the other side.
+    /// The current deadline. While a write is blocked, this is the write timeout. Once the server has closed its side
+    /// of the connection, this is the time limit for the client to close the other side.
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the server has closed its side.
     is_shut: bool,

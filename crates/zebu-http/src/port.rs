@@ -65,7 +65,7 @@ impl Protection {
 pub struct Limits {
     /// Maximum number of open connections. At the limit, the server makes room for a new connection by closing the one
     /// that has been idle longest. If no connection has been idle for at least `request_time_min`, the new one is
-    /// refused with status 503.
+    /// refused. A plaintext port sends status 503; a port that accepts TLS just closes the connection.
     pub connections_max: usize,
     /// Time limit for receiving a request's headers, measured from when the connection opens or from the previous
     /// response. The TLS handshake has a separate time limit of the same length.

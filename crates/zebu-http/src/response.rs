@@ -78,7 +78,8 @@ impl Response {
 /// Response content that is being sent.
 pub(crate) struct Outgoing {
     content: Content,
-    /// Marks the connection as busy until the content has been sent.
+    /// Keeps the connection from counting as idle until the content has been sent. The server may close idle
+    /// connections to make room for new ones.
     _answering: Answering,
 }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 use zebu_http::{BodyError, Content, HttpThread, Limits, Protection, Request, Response, Service, StatusCode};
 
-/// Timeout that expires only if the server is broken.
+/// A timeout so long that no passing test reaches it.
 const NEVER: Duration = Duration::from_secs(600);
 /// Short timeout for tests that expect it to expire.
 const SOON: Duration = Duration::from_millis(20);
@@ -27,7 +27,8 @@ struct Example {
     gate: Semaphore,
     /// Reports each request to `/wait`.
     waiting: Mutex<std::sync::mpsc::Sender<()>>,
-    /// Notifies the test when the client has stopped reading the response to `/endless`.
+    /// Notifies the test when the server has dropped the response to `/endless`, which happens when the connection
+    /// closes.
     abandoned: std::sync::mpsc::Sender<()>,
     /// Simulates running out of file descriptors: while this is `true`, [`Service::may_use`] returns `false`.
     is_short_of_descriptors: AtomicBool,

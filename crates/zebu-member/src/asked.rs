@@ -10,7 +10,7 @@ use zebu_zab::LearnerId;
 pub(crate) enum AskedBy {
     /// A client of this server.
     Here,
-    /// A client of an observer that replicates from this server.
+    /// A client that is connected to the given observer. That observer uses this server as its proxy for the leader.
     Observer(LearnerId),
 }
 
@@ -59,9 +59,9 @@ impl Asked {
         by
     }
 
-    /// Returns whether a client of this server is waiting for the leader to confirm that this session exists. If this
-    /// is still true right after the leader has answered, the client has reconnected in the meantime, and a second
-    /// REVALIDATE request is pending.
+    /// Returns whether a REVALIDATE request for `session` is still pending on behalf of a local client. Call this right
+    /// after handling a reply from the leader. `true` then means that the client has reconnected and caused a second
+    /// request.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

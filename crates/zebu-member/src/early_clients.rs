@@ -1,8 +1,9 @@
 //! Clients that connect during an election.
 //!
-//! Java servers disconnect clients that connect while there is no leader. A client that has just lost its server then
-//! finds no other, waits a second before retrying them all, and may pick one that does not respond. An election among
-//! healthy servers takes only milliseconds, so this server holds new clients until the election ends.
+//! Java servers disconnect clients that connect while there is no leader. During an election, a client that has just
+//! lost its connection is therefore rejected by every server. The client waits a second before it tries them all again,
+//! and may then pick a server that does not respond. An election among healthy servers takes only milliseconds, so this
+//! server holds new connections open until the election ends.
 
 use alloc::collections::BTreeMap;
 
@@ -29,8 +30,8 @@ impl<C: Connection> EarlyClients<C> {
         }
     }
 
-    /// Starts the period during which new clients are kept waiting for a leader. Called when the server loses its
-    /// leader.
+    /// Restarts the waiting period when the server loses its leader. For the next `PATIENCE_MS` milliseconds, new
+    /// connections are held open instead of being closed.
     pub(crate) const fn leader_lost(&mut self, now: Millis) {
         self.until = now.plus(PATIENCE_MS);
     }

@@ -1,6 +1,6 @@
 //! Faults that the simulator injects into this crate, to verify that the simulator's checks detect them.
 
-/// A fault that the simulator can inject into a member. Available only with the `faults` cargo feature.
+/// A fault that the simulator can inject into a member. Faults can be injected only with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A leader that was stalled steps down without first proposing the transactions that it has already created.
@@ -24,11 +24,10 @@ pub enum Fault {
     PassesOnLateWrites,
     /// An observer that has not been logging becomes a voter and resumes logging, which leaves a gap in its log.
     LogsAfterGap,
-    /// A follower or observer acknowledges the transactions that it received while syncing with the leader before they
-    /// are durable.
+    /// While syncing with the leader, a follower or observer acknowledges transactions that are not yet durable.
     AcknowledgesEarly,
-    /// A server reloads its data from disk whenever it stops leading, following or observing. This should be harmless,
-    /// provided that reloading works correctly.
+    /// Forces a server to reload its data from disk whenever it stops leading, following or observing. This fault is
+    /// harmless on its own. The simulator uses it to expose other bugs that only show up after a reload.
     ReadsAgain,
     /// After its own process was paused, a server wrongly concludes that its clients and the other servers were silent
     /// during the pause.

@@ -32,8 +32,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // The reload dropped the transactions that were only in memory. The data on disk may belong to an older
-            // epoch, so read the epoch from disk too.
+            // Some transactions existed only in memory, so `out.reload()` above has discarded them. The data on disk
+            // may belong to an older epoch, so read the epoch from disk too.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }
@@ -56,8 +56,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Resumes logging, and records that the in-memory tree matches the files on disk again. `last` is the last
-    /// transaction in both.
+    /// Resumes logging after `last`, and clears the `is_disk_behind` flag. The in-memory tree and the files on disk
+    /// must both end with transaction `last`.
     fn continue_log(&mut self, out: &mut O, last: Zxid) {
         out.resume_files(last);
         self.node.log_ends_with(last);

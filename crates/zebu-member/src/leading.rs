@@ -70,9 +70,8 @@ impl<O: Outside> Member<O> {
                 txn: Bytes::copy_from_slice(txn),
             })
             .collect();
-        // Start all waiting `sync` requests before proposing, because a client's `sync` must take effect before its
-        // later requests. A `sync` need not wait for the transactions proposed below, because no client has been told
-        // their results yet.
+        // A client's `sync` must take effect before that client's later requests, so start the waiting syncs before
+        // proposing anything. The syncs need not cover the new proposals, because no client has seen their results yet.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }

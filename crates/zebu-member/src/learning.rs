@@ -216,9 +216,9 @@ impl<O: Outside> Member<O> {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
-            // This observer is about to acknowledge that it has stored the leader's transactions, but some of them are
-            // not in its log. A reconfiguration is making it a voter, so the acknowledgement would count towards the
-            // quorum. It must give up its role instead.
+            // Step down instead of acknowledging the sync with the leader. A reconfiguration is making this observer a
+            // voter, so its acknowledgement would count towards the quorum. But some of its transactions exist only in
+            // memory, and would be lost in a crash.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it is to vote, and its disk lacks a part of the history", effects);
@@ -344,10 +344,10 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // The client has reconnected, so a second REVALIDATE request for its session is pending. Keep the client
-            // waiting until that one is answered. Otherwise, its writes could reach the leader before the second
-            // request does. If the client had moved to another server by then, the leader would mistake these stale
-            // writes for new ones.
+            // Ignore this reply: the client has reconnected, and must wait for the reply to its second REVALIDATE
+            // request. If the client were admitted now, its writes could overtake that request on the way to the
+            // leader. The client might have moved to another server by the time they arrive. The leader would then
+            // mistake these stale writes for new ones.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()
@@ -371,8 +371,8 @@ impl<O: Outside> Member<O> {
             Some(AskedBy::Here) => {
                 self.node.synced();
             }
-            // The observer can be answered now, because it has already been sent all transactions committed before the
-            // sync.
+            // Reply to the observer right away. This server has already sent it every transaction that was committed
+            // before the sync.
             Some(AskedBy::Observer(id)) => out.send_to_learner(id, &LeaderMessage::Sync),
             None => out.note(Event::UnexpectedAnswer),
         }

@@ -1,4 +1,5 @@
-//! An ensemble member: its state, its events, and the work they trigger.
+//! Defines `Member`, the state of one ensemble server. Contains the handlers for client, disk and election events, the
+//! main loop step `Member::turn`, and shutdown.
 
 use alloc::collections::VecDeque;
 use alloc::string::ToString as _;
@@ -104,8 +105,8 @@ pub struct Member<O: Outside> {
 /// State of a member that is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ending {
-    /// Deadline after which a learner that is shutting down ignores its leader, even if its clients are still waiting
-    /// for replies.
+    /// During shutdown, a follower or observer keeps processing the leader's messages so that it can answer its
+    /// clients' pending requests. It stops at this deadline, even if some clients are still waiting.
     leaves_by: Millis,
     /// Whether this learner has begun to ignore its leader as part of shutting down. It then receives no more
     /// transactions to log.
@@ -208,7 +209,7 @@ impl<O: Outside> Member<O> {
         &self.node
     }
 
-    /// Returns the peer, which handles elections and transaction replication.
+    /// Returns this server's own state machine for elections and replication.
     pub const fn peer(&self) -> &Peer {
         &self.peer
     }
@@ -527,8 +528,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Reports the result of an action to the `Peer` that requested it. Used while the queue of requested actions is
-    /// being processed: any new actions are added to the end of that queue.
+    /// Passes an event to the replication state machine (`Peer`), but only queues the actions that it requests. Use
+    /// this while performing an earlier action, for example to report that an epoch has been saved. The loop in
+    /// `tell_peer` then performs the new actions after those already queued.
     pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
@@ -546,9 +548,9 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether an ensemble configuration has been committed but not yet saved as committed. Until it is, the
-    /// file with the proposed configuration must stay on disk. After a crash, that file would be the only sign that the
-    /// log contains a configuration change.
+    /// Returns whether a `ConfigCommitted` action is still queued, meaning that a newly committed ensemble
+    /// configuration has not been saved yet. The file with the proposed configuration must stay on disk until then.
+    /// After a crash, that file would be the only sign that the log contains a configuration change.
     pub(crate) fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
@@ -578,8 +580,8 @@ impl<O: Outside> Member<O> {
     fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         if out.host().has_room() {
             self.node.refuse_writes(false);
-            // The disk has room again. If it fills up later, allow an immediate leadership handover, because another
-            // server may have enough disk space by then.
+            // Reset the rate limit on leadership handovers. If the disk fills up again, the leader should hand over at
+            // once, because the other servers may have gained free space since the last attempt.
             self.made_way_at = None;
             return Ok(());
         }
@@ -628,8 +630,8 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin_to_end(&mut self, out: &mut O) -> Result<(), Stopped> {
-        // Do nothing if shutdown has already begun. Resetting the shutdown state could make a learner listen to its
-        // leader again after it has skipped messages.
+        // Do nothing if shutdown has already begun. A learner that is shutting down may have started to discard the
+        // leader's messages. Resetting `has_left` would make it process later messages despite that gap.
         if self.ending.is_some() {
             return Ok(());
         }
@@ -644,12 +646,12 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// During shutdown, makes a learner stop listening to its leader once all requests from its own clients have been
-    /// answered. Otherwise, a steady stream of writes from other servers' clients could keep the learner from ever
-    /// finishing its log.
+    /// During shutdown, makes a learner discard the leader's messages once its own clients' requests have been
+    /// answered, or once the deadline for that has passed. Shutdown must wait until every received transaction is
+    /// logged. If the learner kept receiving writes from other servers' clients, that wait might never end.
     fn leave_leader(&mut self, now: Millis) {
-        // Client events are delivered in batches. If any have arrived since the last call to `Member::turn`, more may
-        // be waiting, so the clients do not count as finished yet.
+        // Client events are delivered in batches. If any have arrived since the last call to `Member::turn`, more
+        // requests may be queued, and the learner still needs the leader to answer them.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;

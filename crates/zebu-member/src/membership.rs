@@ -28,9 +28,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Returns the ensemble configuration to fall back to if the most recently proposed one is not among this server's
-    /// transactions, which end at `last`. The fallback is the newest configuration that those transactions do contain.
-    /// The result is meant for [`zebu_zab::Peer::config_logged`].
+    /// Returns the ensemble configuration to revert to if the latest proposed change has been lost, for example through
+    /// log truncation. `last` is the zxid of this server's last transaction. The result is the newest configuration in
+    /// the remaining transactions, or `None` if no change was lost. Pass it to [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
@@ -69,8 +69,8 @@ impl<O: Outside> Member<O> {
         self.peer.members().is_news(config.version, own).then_some(config)
     }
 
-    /// Decodes an ensemble configuration received on the election port. The configuration is accepted only if it lists
-    /// the sender as a member, or if this server's committed configuration does.
+    /// Decodes an ensemble configuration received on the election port. Returns `None` if the sender is unknown. The
+    /// sender must be a member of either the received configuration or this server's committed configuration.
     pub(crate) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|_| self.peer.members().is_dynamic())?;
         match self.read_config(text) {

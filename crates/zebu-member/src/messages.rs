@@ -50,11 +50,12 @@ pub(crate) fn config_text(message: &LeaderMessage<Bytes>) -> Option<Bytes> {
     }
 }
 
-/// Returns whether `before` directly precedes `zxid`, so that one acknowledgement of `zxid` can stand for both. This
-/// works because a learner that acknowledges a proposal has also logged all earlier ones.
+/// Returns whether two consecutive acknowledgements from a learner, for `before` and then `zxid`, can be merged into
+/// one for `zxid`. They can if `before` directly precedes `zxid`. Merging is safe because a learner that acknowledges a
+/// proposal has also logged all earlier ones.
 ///
-/// A zxid with counter 0 stands for the leader's history, which is always acknowledged separately. A transaction with
-/// the maximum counter value has no successor in its epoch.
+/// An acknowledgement with counter 0 confirms the initial sync with the leader, and is never merged. Neither are
+/// acknowledgements from different epochs, even if their zxids are numerically adjacent.
 pub const fn ack_includes(zxid: Zxid, before: Zxid) -> bool {
     before.counter() > 0 && zxid.counter() > 1 && zxid.0 == before.0.wrapping_add(1)
 }
@@ -67,9 +68,8 @@ mod tests {
     fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // An acknowledgement can replace only the one for the immediately preceding transaction. It cannot replace the
-        // acknowledgement of the initial sync with the leader (counter 0), of an older transaction, or of the same
-        // zxid.
+        // These pairs must not be merged: the earlier acknowledgement is for the initial sync (counter 0), there is a
+        // gap between the zxids, or the zxids are equal.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

@@ -76,10 +76,10 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Some requests must be refused: those whose session has moved to another server, and those that
-                // clients are not allowed to send (which Java observers forward anyway). Replace each with a malformed
-                // multi request. Any leader rejects that with an error transaction, which gives the observer the answer
-                // that it is waiting for.
+                // Refuse the request if its session has moved to another server, or if clients are not allowed to send
+                // it. (Java observers forward such requests anyway.) The observer still expects an answer from the
+                // leader. So send a malformed multi request in place of the original: zebu and Java leaders both reject
+                // that with an error transaction.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

@@ -17,8 +17,8 @@ const AREA: &str = "data";
 /// Maximum number of file names listed in one finding.
 const NAMES_MAX: usize = 5;
 
-/// Snapshot count above which a warning is reported if automatic purging is off. So many snapshots suggest that nobody
-/// is deleting the old ones.
+/// Warn if there are more snapshots than this and automatic purging is off. In that case, probably nothing is deleting
+/// the old snapshots.
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
@@ -318,7 +318,7 @@ fn secrets(config: &Config, findings: &mut Findings) {
     files.sort();
     files.dedup();
     for file in files {
-        // Ignore missing files, because the certificate check reports them.
+        // Ignore missing files, because the configuration and certificate checks report them.
         if fs::metadata(&file).is_ok_and(|metadata| metadata.mode() & 0o004 != 0) {
             findings.warning(
                 "secrets",

@@ -212,7 +212,7 @@ fn open_files(seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Compares each server's clock with this machine's. Java servers do not report their time.
+/// Compares the servers' clocks with each other and with this machine's clock. Java servers do not report their time.
 fn clocks(seen: &[Seen], findings: &mut Findings) {
     let differences = seen
         .iter()

@@ -51,8 +51,8 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
 
 /// Prints the records, calling `printed` for each one.
 ///
-/// # Errors If a record has an impossible length or no end mark, the file cannot be read, or the output cannot be
-/// written.
+/// # Errors
+/// If a record has an impossible length or no end mark, the file cannot be read, or the output cannot be written.
 pub(super) fn print_records(
     mut records: Records,
     zone: &TimeZone,

@@ -153,7 +153,8 @@ impl FileKind {
         }))
     }
 
-    /// Returns the given file as a snapshot, for tools that accept only snapshots.
+    /// Detects the file type, and returns an error unless the file is a snapshot. Used by the tools that accept only
+    /// snapshots.
     fn snapshot(path: &Path) -> Result<SnapshotFile, InspectError> {
         match Self::of(path)? {
             Self::Snapshot(file) => Ok(file),

@@ -33,7 +33,7 @@ pub(super) enum RecordsError {
     Header(PathBuf),
     #[error("Unreasonable length = {len} of the record at byte {offset}")]
     Length { offset: u64, len: i32 },
-    /// The file ends in the middle of a record. The error message starts with Java ZooKeeper's wording, and adds the
+    /// A record's end marker is missing or wrong. The error message starts with Java ZooKeeper's wording, and adds the
     /// byte offset.
     #[error("Last transaction was partial, at byte {0}")]
     Partial(u64),

@@ -128,7 +128,7 @@ struct Summary {
     sessions: Vec<(SessionId, i32)>,
     /// Number of nodes by `ephemeralOwner`.
     ephemerals: BTreeMap<i64, u64>,
-    /// The highest zxid in any node's metadata, or the zxid in the snapshot's file name if that is higher.
+    /// The highest `mzxid` or `pzxid` of any node, or the zxid in the snapshot's file name if that is higher.
     last: Zxid,
 }
 

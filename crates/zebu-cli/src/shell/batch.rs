@@ -71,8 +71,8 @@ fn read_line(lines: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bool, ShellE
     Ok(count > 0)
 }
 
-/// Returns a callback that prints watch events between command results, as zkCli does. It prints changes of the
-/// connection state only with `Format::ZkCli`.
+/// Returns a callback that prints watch events between command results, as zkCli does. With `Format::ZkCli`, the
+/// callback also prints connection state changes.
 fn announce(format: Format) -> Announce {
     if format == Format::ZkCli {
         return zk_cli::announce();

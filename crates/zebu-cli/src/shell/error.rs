@@ -101,7 +101,7 @@ pub(crate) enum ShellError {
 /// The target of a request: the session, or a node that the request reads, changes or creates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// The request is about the session, not about a particular node.
+    /// The request has no target node. Examples are `addauth` and `whoami`.
     #[default]
     Session,
     /// A node to read.

@@ -1,8 +1,8 @@
 //! Prints results as JSON, one document per command.
 //!
 //! Zxids and session ids are hexadecimal strings, as in all ZooKeeper tools, because many JSON parsers cannot represent
-//! 64-bit integers. Times are in milliseconds since 1970. A node's data is a string in `data` if it is valid UTF-8, and
-//! base64 in `dataBase64` otherwise.
+//! 64-bit integers. Times are in milliseconds since 1970. A node's data is normally a string in `data`. It is base64 in
+//! `dataBase64` instead if it is not valid UTF-8, or with `get -b` or `get -x`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;

@@ -151,10 +151,10 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Reads all keys, certificates and passwords. With `--zkcli`, a failed login is not fatal if the login comes from
-    /// the Java client settings rather than from command-line options. The commands then run unauthenticated, as in
-    /// zkCli. This is allowed because those settings may be meant for a server, and may refer to files that only the
-    /// server's user can read.
+    /// Reads all keys, certificates and passwords. With `--zkcli`, if the credentials in the Java client settings
+    /// cannot be used, the commands run unauthenticated, as in zkCli. Those settings may be meant for a server, and may
+    /// refer to files that only the server's user can read. A login requested with `--user` or `--jaas` must always
+    /// succeed.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

@@ -1,4 +1,4 @@
-//! Options for TLS and SASL, which `zebu shell`, `zebu status` and `zebu word` share.
+//! TLS and SASL options, shared by all commands that connect to a server.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -96,7 +96,8 @@ pub(crate) enum ProtectionError {
 }
 
 impl ProtectionError {
-    /// Returns whether a Kerberos login failed. All other errors are invalid arguments or settings.
+    /// Returns whether this error is a failed Kerberos login. Callers need to know in order to choose the exit code:
+    /// every other `ProtectionError` counts as invalid arguments.
     pub(crate) const fn is_refused_login(&self) -> bool {
         matches!(self, Self::Login(LoginError::Kerberos { .. }))
     }
@@ -112,10 +113,11 @@ impl ProtectionError {
 }
 
 impl ProtectionOptions {
-    /// Reads the settings of a Java client, if there are any.
+    /// Reads the Java client settings from the environment and from the `--client-configuration` file. Each source is
+    /// read only if its option is set.
     ///
     /// # Errors
-    /// If the file with these settings is invalid.
+    /// If the file cannot be read or is invalid.
     pub(crate) fn java_properties(&self) -> Result<JavaProperties, ProtectionError> {
         let mut java = JavaProperties::default();
         if self.java_flags {
@@ -139,7 +141,8 @@ impl ProtectionOptions {
         })
     }
 
-    /// Reads only keys, certificates and their passwords. Four-letter words need no authentication.
+    /// Reads the TLS keys, certificates and their passwords, but skips the SASL login. This is enough for sending
+    /// four-letter words, which need no authentication.
     ///
     /// # Errors
     /// If a file is missing or invalid, or a password is wrong.

@@ -23,8 +23,8 @@ const STATS: &str = "zookeeper_stats";
 const NODES: &str = "count";
 const BYTES: &str = "bytes";
 
-/// A quota's limits or current usage, keyed by name. Each of the two is stored in its own ZooKeeper node. A missing
-/// value is treated as −1.
+/// Named values such as `count=3` and `bytes=10`. They are either a quota's limits (from the `zookeeper_limits` node)
+/// or its current usage (from the `zookeeper_stats` node). A missing value is treated as −1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Numbers(BTreeMap<String, i64>);
 

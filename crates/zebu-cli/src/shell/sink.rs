@@ -60,7 +60,8 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Writes a warning for the user that is not part of the command's result.
+    /// Warns the user, for example about an ignored argument. In the text formats, the warning goes to standard error.
+    /// In JSON, it is added to the `warnings` field of the next result.
     ///
     /// # Errors
     /// If the output cannot be written.

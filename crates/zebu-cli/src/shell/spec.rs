@@ -92,8 +92,8 @@ impl Spec {
         })
     }
 
-    /// Returns the option that this command accepted as a plain trailing argument before ZooKeeper 3.5. Scripts still
-    /// use that syntax, as in `ls / watch` and `delete /a 3`.
+    /// Returns the option that replaced this command's trailing argument in ZooKeeper 3.5. For example, `ls / watch`
+    /// became `ls -w /`, and `delete /a 3` became `delete -v 3 /a`. Scripts still use the old syntax.
     pub(crate) const fn last_option(&self) -> Option<&'static str> {
         match self.verb {
             Verb::Get | Verb::Ls | Verb::Stat => Some("w"),

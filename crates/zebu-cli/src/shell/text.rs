@@ -1,7 +1,7 @@
 //! Prints results as text, in zkCli's format.
 //!
 //! There is one difference: zkCli writes `Created PATH` to standard error, where scripts cannot distinguish it from an
-//! error message. This module writes it to standard output, like every other result.
+//! error message. This shell writes it to standard output like every other result, unless `--zkcli` is set.
 
 use std::io::{self, Write};
 

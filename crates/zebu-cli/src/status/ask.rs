@@ -90,7 +90,7 @@ impl Ask {
         });
     }
 
-    /// Fetches fresh tree digests (checksums) from each server that returned digests before.
+    /// Fetches the tree digests (checksums) again. Skips the servers whose previous `hash` query failed.
     pub(crate) fn query_digests_again(&self, seen: &mut [Seen]) {
         thread::scope(|scope| {
             for seen in seen.iter_mut().filter(|seen| seen.digests.is_ok()) {

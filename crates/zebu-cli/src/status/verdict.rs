@@ -85,7 +85,8 @@ pub(crate) fn likely_clients(
     let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
     let guess = |sid: Sid| {
         let (host_here, known) = (host(sid)?, known?);
-        // A member on the same host as the `known` server cannot be using the same port, so do not guess its address.
+        // The guess is this member's host plus the `known` server's port. Two servers on one host cannot share a port,
+        // so make no guess if both are on the same host.
         let is_taken = known.sid.and_then(host) == Some(host_here);
         (!is_taken).then(|| Server::new(host_here, known.port))
     };
@@ -150,9 +151,9 @@ impl Verdict {
         self.notes.push(text);
     }
 
-    /// Reports that some members were not queried. This normally counts as a problem. It is just an informational note
-    /// if the user chose which servers to check, or if `is_excused` is set, which means that the membership list has no
-    /// client ports to query.
+    /// Reports that some members were not queried. This is normally a problem, but only a note in two cases: the user
+    /// chose which servers to check, or `is_excused` is set. Callers set `is_excused` if the membership list has no
+    /// client port for any of the unqueried members.
     fn unasked(&mut self, text: String, is_excused: bool) {
         self.is_partial = true;
         match is_excused || self.has_selection {
@@ -432,8 +433,8 @@ fn follows(one: &Seen) -> bool {
     served.is_ok_and(|served| matches!(served.mode, Mode::Follower | Mode::Observer))
 }
 
-/// Returns whether the server failed to report its id. Unless its address appears in the membership list, there is no
-/// way to tell which ensemble member it is.
+/// Returns whether the server's id is unknown because the `conf` query failed. Such a server can be matched to an
+/// ensemble member only by its address or host name.
 const fn is_nameless(one: &Seen) -> bool {
     one.configured.is_err()
 }

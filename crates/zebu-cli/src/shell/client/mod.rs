@@ -33,9 +33,9 @@ pub(crate) use watches::Removed;
 
 use session::{Reply, Session};
 
-/// Minimum time to wait for a reply. If the session timeout is longer, it is used instead. A request that times out
-/// does not close the connection, because dead servers are detected by pings. The server handles pings and requests in
-/// order, so the ping replies show whether it is dead or merely slow.
+/// How long to wait for a reply. The session timeout is used instead if it is longer. A request that times out leaves
+/// the connection open, because pings already detect a dead server. The server answers pings and requests in order, so
+/// a server that is stuck on a request also stops answering pings.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
 /// the server.

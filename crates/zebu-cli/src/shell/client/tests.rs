@@ -168,7 +168,7 @@ fn servers_of_other_protocols_are_recognized() {
     assert!(matches!(error, ClientError::NotConnected(Loss::NoSession)), "{error:?}");
 }
 
-/// Returns the error that the client reports if the server opens the session and replies to a request with `answer`.
+/// Sends one request to a mock server and returns the client's error. The `answer` callback writes the server's reply.
 /// The request is a write, because the client would retry a read.
 fn error_of_answer(answer: impl FnOnce(&mut Peer, Xid) + Send + 'static) -> ClientError {
     let server = FakeServer::start(vec![Box::new(|mut peer| {
