@@ -20,8 +20,8 @@ use crate::routes::Route;
 pub trait Outside {
     /// The type that provides access to the client connections, the committed tree and the transaction log.
     type Host: Host;
-    /// The data that the implementation needs to save a tree received from the leader. It is kept until that tree has
-    /// replaced the files on disk.
+    /// A tree that was received from the leader and is not installed on disk yet. The server and the simulator each
+    /// choose their own representation. The member keeps this value until it calls `install_tree`.
     type ReceivedTree;
 
     /// Returns the `Host`, which provides access to the client connections, the committed tree and the transaction log.
@@ -199,7 +199,7 @@ pub enum Event<'a> {
         /// The servers to connect to, in this order.
         routes: &'a [Route],
     },
-    /// The server has entered this role, or remains in it.
+    /// Reports the server's current role. The same role may be reported several times in a row.
     Role(MemberRole),
     /// The server has started serving clients in this epoch.
     Serving(Epoch),

@@ -12,8 +12,8 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time, in milliseconds, before a server with a nearly full disk hands over its leadership a second time. This
-/// shorter interval applies only if another server has been the leader since the first handover.
+/// Minimum time, in milliseconds, between two leadership handovers caused by a nearly full disk, if this server
+/// followed another leader in between. Otherwise the longer `MAKE_WAY_INTERVAL_MS` applies.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
@@ -41,7 +41,8 @@ impl<O: Outside> Member<O> {
         // last transaction commits, so these replies may still be pending.
         self.commit(out)?;
         self.stop_serving(out);
-        // A voter may rely only on transactions that it has on disk, because those held only in memory can be lost.
+        // A voter must not advertise transactions in an election unless they are on its disk, because a crash could
+        // lose them. If some are only in memory, reload the data from disk.
         let must_reload = must_reload || self.vouches_for_memory();
         if !self.has(Fault::EndsLinksUnflushed) {
             // Send the final commit messages now, because clients of other servers are waiting for those transactions.
@@ -76,8 +77,7 @@ impl<O: Outside> Member<O> {
         if settling.not_before.is_some_and(|at| at > now) {
             return Ok(());
         }
-        // The delay before the election is over. Clear its deadline, because a deadline in the past would wake this
-        // server over and over.
+        // The wait has ended, so clear the deadline. A deadline in the past would wake this server over and over.
         settling.not_before = None;
         // A server that is shutting down does not join the election. After a restart, it continues from the
         // transactions in its log.
@@ -177,8 +177,8 @@ impl<O: Outside> Member<O> {
         let node = &mut self.node;
         let abandoned = out.host().read(|_, outputs| node.end_role(outputs));
         out.host().abandoned(abandoned);
-        // From now on, this server may apply uncommitted transactions. Remove all watches, so that no client is
-        // notified of them.
+        // From now on, this server may apply uncommitted transactions. Clients must not be notified of those
+        // transactions, so remove all watches.
         out.host().forget_all_watches();
     }
 

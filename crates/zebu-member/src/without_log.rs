@@ -27,8 +27,9 @@ impl<O: Outside> Member<O> {
         self.config.observer_writes_log || begins_to_vote
     }
 
-    /// Returns whether other servers would rely on transactions that this server has only in memory. If so, it must not
-    /// vote.
+    /// Returns whether this server is a voter, or is about to become one, while some of its transactions exist only in
+    /// memory. It must not vote in that state, because the other servers would assume that those transactions survive a
+    /// crash.
     pub(crate) fn vouches_for_memory(&self) -> bool {
         self.is_disk_behind && self.is_to_vote() && !self.has(Fault::VouchesForMemory)
     }

@@ -81,7 +81,8 @@ pub trait Outputs<C> {
         let _ = conn;
     }
 
-    /// Reports that the writes announced by [`Outputs::begin_catch_up`] have taken effect.
+    /// Reports that the writes from a reconnected client's earlier connections have taken effect. This ends the wait
+    /// that began with [`Outputs::begin_catch_up`].
     fn caught_up(&mut self, conn: &C) {
         let _ = conn;
     }

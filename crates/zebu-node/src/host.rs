@@ -61,7 +61,7 @@ pub trait Host {
     /// Reports that transactions were applied or requests were answered.
     ///
     /// # Errors
-    /// If the server cannot continue from its new state.
+    /// If the host hits a fatal error while handling the progress report, and the server must stop.
     fn applied(&mut self, progress: Progress) -> Result<(), Stopped>;
 
     /// Removes the watches of a closed connection.
@@ -83,7 +83,7 @@ pub trait Host {
 /// Progress reported to the host after transactions have been applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The last transaction that was applied before the batch that this report covers.
+    /// The value that `applied` had before the newly reported transactions were applied.
     pub before: Zxid,
     /// The most recently applied transaction.
     pub applied: Zxid,

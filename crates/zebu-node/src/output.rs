@@ -30,7 +30,7 @@ pub struct Mark {
     /// Number of chunks that the rope had when this position was saved, including chunks already removed from its
     /// front.
     chunks: usize,
-    /// Length of the rope's `tail` buffer, in bytes, when this position was saved.
+    /// Length of `Rope::tail`, the buffer that new output is appended to, when this position was saved.
     tail: usize,
 }
 
@@ -40,8 +40,8 @@ pub enum Chunk {
     Owned(Vec<u8>),
     /// A node's data.
     Shared(Value),
-    /// A value that is not stored in the tree, such as a piece of a long list of children. It takes up extra memory, so
-    /// `Rope::copied` counts its bytes, even if several replies share them.
+    /// Reference-counted bytes that do not belong to the tree, such as a piece of a long list of children. They use
+    /// memory in addition to the tree, so `Rope::copied` includes them, even if several replies share them.
     Counted(Value),
 }
 
@@ -60,8 +60,8 @@ impl Chunk {
     }
 }
 
-/// Returns whether a buffer's capacity is more than four times the number of bytes after `offset`. Buffers grow by
-/// doubling, and a reused buffer may be far larger than needed.
+/// Returns whether a buffer wastes enough memory to be worth shrinking: the bytes after `offset` fill less than a
+/// quarter of its capacity. Buffers grow by doubling, and a reused buffer may be far larger than needed.
 fn is_mostly_room(buffer: &Vec<u8>, offset: usize) -> bool {
     (buffer.len() - offset) < buffer.capacity() / 4
 }
@@ -165,7 +165,7 @@ impl Rope {
         self.len() - self.shared_bytes
     }
 
-    /// Returns the values that are shared with the tree.
+    /// Returns the node data that this output references instead of copying.
     pub fn shared(&self) -> impl Iterator<Item = &Value> {
         self.chunks.iter().filter_map(|chunk| match chunk {
             Chunk::Shared(value) => Some(value),
@@ -188,8 +188,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Make each removed chunk the new `tail`. After the loop, `tail` starts with the bytes that it held when
-            // `mark` was created, so truncating it restores that state.
+            // The bytes that were in `tail` at the time of `mark` have since moved into a chunk, which is the last one
+            // that this loop removes. Assigning every removed chunk to `tail` therefore brings those bytes back.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

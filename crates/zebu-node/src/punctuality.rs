@@ -9,7 +9,7 @@ const CATCH_UP_MS: u64 = 100;
 /// Decides when timeouts may be checked.
 #[derive(Debug, Default)]
 pub struct Punctuality {
-    /// Set when this process is found to have been paused. No timeouts are checked before this time.
+    /// Time until which timeout checks are suspended because this process was paused. `None` if they are not suspended.
     catches_up_until: Option<Millis>,
 }
 

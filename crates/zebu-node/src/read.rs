@@ -436,9 +436,9 @@ impl Replica {
         Ok((acl, node))
     }
 
-    /// Appends the results of a multiRead to `out`. Returns `false` if the results would copy more than `copied_max`
-    /// bytes. The longest result does not count towards this limit, and the order of the operations does not affect the
-    /// outcome.
+    /// Appends the results of a multiRead to `out`. Returns `false` if the reply is too large: either it exceeds
+    /// `MULTI_READ_BYTES_MAX`, or the results copy more than `copied_max` bytes. The largest result is exempt from
+    /// `copied_max` wherever it appears, because the client could fetch it with a separate request anyway.
     fn multi_read<C>(
         &self,
         reader: &Reader<'_, C>,
@@ -497,7 +497,8 @@ impl Replica {
         out: &mut Rope,
     ) -> WatchesResumed {
         let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::SetWatches | OpCode::SetWatches2));
-        // An invalid request must not register any watches, so the first call checks the whole request.
+        // An invalid request must not register any watches, so validate the whole request before handling its first
+        // batch of paths.
         let is_first = *position == LostWatchesPosition::default();
         let is_valid = |op: OpCode| {
             LostWatches::from(op, body, *position)

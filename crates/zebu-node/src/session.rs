@@ -227,9 +227,9 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the server kept serving clients for `ms` milliseconds since the last call to
-    /// [`SessionTracker::next_expired`]. Without this, a long gap between those calls would be mistaken for a stall of
-    /// the whole server.
+    /// Reports that expiry checks were delayed by `ms` milliseconds while the server was still serving clients. Without
+    /// this report, a long gap between calls to [`SessionTracker::next_expired`] would be mistaken for a stall of the
+    /// whole server.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }

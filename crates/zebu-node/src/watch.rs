@@ -35,7 +35,8 @@ pub enum WatchMode {
     Standard,
     /// The watch fires for all events on the node itself, and for all changes to its list of children.
     Persistent,
-    /// The watch fires for all events on the node and on all nodes below it.
+    /// The watch fires when the node or any node below it is created, deleted or has its data changed. It does not
+    /// report `NodeChildrenChanged` events.
     Recursive,
 }
 
@@ -113,7 +114,8 @@ struct Path {
     first: [u32; 3],
 }
 
-/// The watches of one kind (data, child or recursive) that one connection has on one path.
+/// A connection's data, child or recursive watch on one path. If the connection registers the watch in several modes,
+/// such as one-shot and persistent, they share this record.
 struct Watch {
     path: u32,
     conn: u32,
@@ -163,10 +165,10 @@ const fn low(hash: u64) -> u32 {
 /// Data watch statistics, as reported by the `wchs` four-letter command.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchTotals {
-    /// Number of connections with watches.
+    /// Number of connections with data watches.
     pub connections: usize,
-    /// Number of watched paths. Paths watched only by closed connections are included until [`WatchTable::sweep`]
-    /// removes them.
+    /// Number of paths with data watches. Paths watched only by closed connections are included until
+    /// [`WatchTable::sweep`] removes them.
     pub paths: usize,
     /// Number of data watches. If a connection has several on the same path, they count as one.
     pub watches: usize,
@@ -239,7 +241,8 @@ impl<C> Removed<C> {
 }
 
 impl<C> Swept<C> {
-    /// Creates an empty `Swept` that lets [`WatchTable::sweep`] remove up to `count` watches per call.
+    /// Creates an empty holder for the memory that [`WatchTable::sweep`] releases. Each sweep with this holder removes
+    /// up to `count` watches.
     #[must_use]
     pub fn new(count: usize) -> Self {
         let mut swept = Self {
@@ -347,9 +350,9 @@ impl<C: Connection> WatchTable<C> {
             .find(hash, |known| known.hash == hash && *known.text == *path)
     }
 
-    /// Returns the hash of a watch. Watches that a connection registers one after another get nearby hashes, which
-    /// keeps access fast even with millions of watches. The connection's index is multiplied by `spread`, a value that
-    /// clients do not know, so they cannot force collisions.
+    /// Returns the hash of a watch. Watches that a connection registers one after another land close together in the
+    /// hash table, which keeps access fast even with millions of watches. The connection's index is multiplied by
+    /// `spread`, a value that clients do not know, so they cannot force collisions.
     fn hash_of_watch(&self, path: u32, conn: u32, list: List) -> u32 {
         let of_path = path.wrapping_mul(3).wrapping_add(list as u32);
         conn.wrapping_mul(self.spread).wrapping_add(of_path)
@@ -439,8 +442,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // The watch being counted is not in its path's lists at this point: either it has not been added yet, or it has
-        // already been removed.
+        // The checks below see only the path's other watches, because this function runs before a new watch is added or
+        // after an old one is removed.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);
@@ -547,8 +550,8 @@ impl<C: Connection> WatchTable<C> {
         has_more
     }
 
-    /// Removes up to `count` watches left by closed connections. Moves records that are no longer needed to `removed`.
-    /// Returns whether any such watches remain.
+    /// Removes up to `count` watches of closed connections, and returns whether there is more to remove. When a path or
+    /// a closed connection has no watches left, its record is moved to `removed`.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
         // Start with the most recently closed connection, so that one with few watches is not held up by one with many.
         let mut left = count;
@@ -622,7 +625,7 @@ impl<C: Connection> WatchTable<C> {
     }
 
     /// Collects the connections that have a data watch on the path, or a recursive watch on the path or one of its
-    /// ancestors. Removes watches that fire only once. The result is sorted and contains no duplicates.
+    /// ancestors. One-shot watches are removed as they fire. The result is sorted and contains no duplicates.
     fn fire_data_watches(&mut self, path: &str, notified: &mut Vec<u32>) {
         let at = self.find_path(low(self.hash.hash_one(path)), path);
         if let Some(at) = at {
@@ -640,8 +643,8 @@ impl<C: Connection> WatchTable<C> {
         notified.dedup();
     }
 
-    /// Collects the connections with a child watch on the path. Removes watches that fire only once. The result is
-    /// sorted.
+    /// Collects the connections with a child watch on the path, in sorted order. One-shot watches are removed as they
+    /// fire.
     fn fire_child_watches(&mut self, path: &str, notified: &mut Vec<u32>) {
         if let Some(at) = self.find_path(low(self.hash.hash_one(path)), path) {
             self.fire(at, List::Child, notified);
@@ -666,11 +669,12 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Sends an event to each connection in `notified` whose client has permission to read the node. The event is
-    /// encoded only once.
+    /// Sends an event to the connections whose watches it fired, which are listed in `notified`. Skips clients that do
+    /// not have permission to read the node. The event is encoded only once.
     ///
-    /// `informed` is a sorted list of the connections that have already received the event. As in Java, their watches
-    /// also count as fired. Source: `WatchManager.triggerWatch`.
+    /// Also skips the connections in `informed`, a sorted list of those that already got this event through another
+    /// watch. As in Java, the statistics still count the watches of skipped connections. Source:
+    /// `WatchManager.triggerWatch`.
     fn notify(
         &mut self,
         event: &Event<'_>,

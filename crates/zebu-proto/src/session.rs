@@ -51,7 +51,7 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 /// This function therefore clears the top bit in these cases.
 ///
 /// As a result, two servers whose ids differ by 128 can share a top byte. Their session ids then differ only in the
-/// timestamp, like those issued by one server before and after a restart.
+/// timestamp and the counter, like those issued by one server before and after a restart.
 #[must_use]
 pub const fn server_byte(sid: Sid, rules: OwnerRules) -> u8 {
     let byte = sid.0.to_le_bytes()[0];

@@ -95,8 +95,8 @@ pub struct StatPersisted {
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of children ever created under this node. The `cversion` that clients see is different: it counts both
-    /// creations and deletions, and is computed as `2 * cversion - children`.
+    /// Number of children ever created under this node. Clients see a different value, `Stat::cversion`, which also
+    /// counts deletions. That value is twice this field, minus the current number of children.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,

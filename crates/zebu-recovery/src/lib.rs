@@ -104,10 +104,10 @@ impl TreeSink {
     /// Compares the tree with the snapshot's digest, once the log has been replayed up to the zxid stored with that
     /// digest.
     ///
-    /// Java ZooKeeper reads the digest after writing all nodes. By then, a transaction in progress may have changed
-    /// some of them, so the snapshot may contain part of a transaction that the digest does not cover. If that
-    /// transaction is in the log, its digest is checked instead. If the log ends earlier, the snapshot comes from a
-    /// Java follower that applied the transaction before writing it to disk.
+    /// A mismatch is not an error yet. Java ZooKeeper reads the digest after writing all nodes, and the next
+    /// transaction may be half applied by then. The snapshot can then include changes that its digest does not. If the
+    /// next transaction is in the log, that transaction's digest is checked instead. If it is not in the log, the
+    /// snapshot comes from a Java follower that applied the transaction before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -197,15 +197,16 @@ impl RecoverySink for TreeSink {
         self.tree = Some(loader.finish(zxid)?);
         self.recent.restart(zxid);
         match self.state {
-            // A learner stores an empty digest (zxid 0) when it saves a tree received from its leader. Such a tree may
-            // already include some effects of transactions after `zxid`.
+            // The snapshot has an empty digest (zxid 0), so a learner wrote it from a tree received from its leader.
+            // The leader kept applying transactions while it sent that tree, so the tree may include some effects of
+            // transactions after `zxid`.
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
             // No transaction was applied while this snapshot was being written, so it reflects exactly the transactions
-            // up to `zxid`. A digest zxid lower than `zxid` means that a new leader named the snapshot after the start
-            // of its epoch. If both zxids are 0, this is the first snapshot of a new database. Source:
-            // `DataTree.deserializeZxidDigest`.
+            // up to `zxid`. The digest's zxid is lower than `zxid` if a new leader wrote the snapshot, because the
+            // leader puts the first zxid of its epoch in the file name. If both zxids are 0, this is the first snapshot
+            // of a new database. Source: `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }
@@ -381,14 +382,15 @@ mod tests {
             .collect()
     }
 
-    /// Replays a log onto a snapshot taken after the first transaction, leaving transaction `lost` out of the log.
-    /// `digest` chooses what the snapshot stores: given the tree's real digest, it returns a zxid and a digest, or
-    /// `None` to store no digest.
+    /// Replays a log onto a snapshot taken after the first transaction. Transaction `lost` is left out of the log. The
+    /// `digest` callback receives the snapshot's true digest. It returns the zxid and digest to store in the snapshot,
+    /// or `None` to store no digest.
     fn replayed_without(lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         replayed("/a", lost, digest)
     }
 
-    /// Like [`replayed_without`], for a snapshot that contains the node `path` instead of `/a`.
+    /// Replays a log onto a snapshot in which the first transaction created the node `path`. The log's digests assume
+    /// that it created `/a`, so any other path causes mismatches. See [`replayed_without`] for `lost` and `digest`.
     fn replayed(path: &str, lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();
         let mut tree = Tree::new(Settings::default());
@@ -416,12 +418,14 @@ mod tests {
         let replayed = replayed_without(LAST, exact);
         assert_eq!(replayed.divergences, 2);
         assert_eq!(replayed.first.unwrap().zxid, Zxid(0x2_0000_0001));
-        // A new leader wrote the snapshot, so the zxid in the file name is later than the zxid stored with the digest.
+        // The gap is also noticed if the digest's zxid is lower than the zxid in the snapshot's file name. A new leader
+        // writes such snapshots, because it puts the first zxid of its epoch in the name.
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
-    /// A snapshot without a digest may include some effects of transactions newer than its own zxid. There is no way to
-    /// tell which ones, but they are all in the log, so the log's last digest must match.
+    /// A snapshot without a digest may include effects of transactions newer than its own zxid, so early digest
+    /// mismatches prove nothing. Those transactions are all in the log, though. After the whole log is replayed, the
+    /// tree must match the last transaction's digest.
     #[test]
     fn after_a_snapshot_without_a_digest_the_last_one_in_the_log_counts() {
         assert_eq!(replayed_without(Zxid::ZERO, |_| None), Replayed::default());

@@ -275,7 +275,7 @@ impl<C: Connection> Node<C> {
     /// now, and is passed to the `Host` as [`Progress::may_snapshot`].
     ///
     /// # Errors
-    /// If the server cannot continue from its new state.
+    /// If the host hits a fatal error while handling the progress report, and the server must stop.
     pub fn commit_all<H: Host<Conn = C>>(&mut self, host: &mut H, may_snapshot: bool) -> Result<(), Stopped> {
         while self.can_commit() {
             let before = self.applied();
@@ -406,8 +406,9 @@ impl<C: Connection> Node<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// If the transaction deletes ephemeral nodes because their session is closing, returns that session. Returns
-    /// `None` unless this server is the leader or a standalone server, because only those report the deleted nodes.
+    /// If this transaction deletes the ephemeral nodes of a closing session, returns that session, so that the
+    /// deletions can be written to the audit log. Only a leader or standalone server audits these deletions; in other
+    /// roles, returns `None`.
     fn ended_session(&self, duty: &Duty<C>, in_flight: &InFlight) -> Option<SessionId> {
         let InFlight { record, requester } = in_flight;
         let session = record.header.session;
@@ -596,7 +597,8 @@ struct WatchNotifier<'a, C, O> {
     outputs: &'a mut O,
     zxid: Zxid,
     settings: &'a Settings,
-    /// The session whose end caused this transaction, if the deletion of its ephemeral nodes must be reported.
+    /// The closing session whose ephemeral nodes this transaction deletes. If set, each deletion is reported through
+    /// `Outputs::ephemeral_deleted`, for the audit log.
     ended: Option<SessionId>,
 }
 

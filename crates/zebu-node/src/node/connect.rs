@@ -98,8 +98,8 @@ impl<C: Connection> Common<C> {
     }
 
     /// Resumes a session on `conn`, and closes the connection that the session used before. `read_only` is the optional
-    /// read-only flag to put in the connect response. Pass `learning` if this server is a learner (a follower or
-    /// observer).
+    /// read-only flag to put in the connect response. `learning` is the role's state on a follower or observer, and
+    /// `None` on any other server.
     pub(super) fn resume(
         &mut self,
         conn: &C,

@@ -22,8 +22,8 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// How much of `EXPIRY_BUDGET` is used up by expiring one session. In addition, each session examined costs 1, and so
-/// does each ephemeral node that an expired session owns.
+/// Cost of expiring one session, charged against `EXPIRY_BUDGET`. Examining a session costs 1 more, and so does each
+/// ephemeral node that an expired session owns.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -49,7 +49,7 @@ pub(super) struct Leading {
     pub(super) membership: Membership,
     /// The configuration produced by the last reconfiguration. Cleared by `Node::take_reconfig`.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
-    /// Why the last reconfiguration was refused. Cleared once the code that drives the `Node` has fetched it.
+    /// Why the last reconfiguration was refused. Cleared by `Node::take_refusal`.
     pub(super) refusal: Option<ReconfigRefusal>,
     /// Number of sync requests from this server's own clients since the last call to `Node::take_new_syncs`.
     pub(super) new_syncs: usize,

@@ -23,8 +23,8 @@ pub(super) const fn digests_from(is_fuzzy: bool) -> Zxid {
 }
 
 impl Digests {
-    /// Returns whether digest checks apply to transaction `zxid`. If so, applying the transaction must give the tree
-    /// the digest stored in that transaction.
+    /// Returns whether the tree's digest should be checked after applying transaction `zxid`. The check compares the
+    /// tree's digest with the digest stored in the transaction.
     pub(super) fn counts(&self, zxid: Zxid) -> bool {
         zxid >= self.from
     }

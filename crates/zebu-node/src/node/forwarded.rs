@@ -22,7 +22,9 @@ pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCod
     safe_for_any_leader(op, Request::decode(op, body), body)
 }
 
-/// Same as [`for_any_leader`], for a decoded request.
+/// Returns a version of the request `body` that cannot crash or hang a Java leader, or an error code if the request
+/// must not be forwarded. Unlike [`for_any_leader`], takes the result of decoding `body`, so that the caller need not
+/// decode it twice.
 pub(super) fn safe_for_any_leader<'a>(
     op: OpCode,
     request: Result<Request<'_>, DecodeError>,
@@ -57,8 +59,9 @@ fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Replaces each multi element that would make a Java leader fail with a substitute that any leader safely refuses for
-/// the same reason. Returns `None` if nothing needs replacing.
+/// Rewrites the operations in a multi that would crash or hang a Java leader. An invalid operation is replaced with one
+/// that every leader refuses safely, and quota data is converted to a format that Java can parse. Returns the new
+/// request body, or `None` if nothing needs rewriting.
 fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     let texts: Vec<Option<String>> = multi.ops.iter().map(readable_data).collect();
     let mut is_fatal = false;
@@ -78,14 +81,15 @@ fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     })
 }
 
-/// Returns `op` in a form that any leader can safely execute or refuse, and whether `op` had to be changed.
+/// If `op` would crash or hang a Java leader, empties the offending path or ACL so that the leader simply refuses the
+/// operation. Returns the operation, and whether it was changed.
 fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     let mut was_fatal = false;
     match &mut op {
         MultiOp::Create(create) => {
             if create.acl == RequestedAcl::Invalid {
                 // Given a create with an invalid ACL, Java ZooKeeper 3.9.5 would assign a zxid and then never propose
-                // the transaction. Send an empty ACL instead.
+                // the transaction. Send an empty ACL instead, which the leader refuses with an ordinary error.
                 create.acl = RequestedAcl::List(AclList::new(Vec::new()));
                 was_fatal = true;
             }

@@ -69,13 +69,14 @@ impl<C: Connection> Revalidations<C> {
 pub(super) struct Learning<C> {
     /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
-    /// Writes that were forwarded to the leader for connections that have since closed, keyed by session. The leader
-    /// sends back their transactions before those of any newer request that the session makes through this server.
+    /// Forwarded writes that are still in flight although their connections have closed, as (xid, opcode) pairs per
+    /// session. The leader keeps requests in order, so these writes complete before any newer write that the session
+    /// sends through this server.
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// Where each session's client last connected: to this server, or to one of the observers that replicate from this
-    /// server. A session is only listed once an observer has asked whether it is still valid.
+    /// Maps each session to the server that its client last connected to. That is either this server or an observer
+    /// that replicates from this server. A session gets an entry only once an observer has asked to revalidate it.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     heard_since: Millis,
@@ -238,14 +239,14 @@ impl<C: Connection> Learning<C> {
 
     /// Returns the local client waiting for `record`, a transaction from the leader.
     ///
-    /// Some clients restart their xids on each connection, so requests on an old and a new connection can share an xid,
-    /// and their transactions must not be confused. If the old connection was to this server, the node knows which of
-    /// its transactions are still outstanding. If it was to another server, its transactions arrive before the leader
-    /// confirms the session.
+    /// Some clients restart their xids on each connection, so a transaction for the old connection could be mistaken
+    /// for the result of a request on the new one. If the old connection was to this server, `left_behind` lists the
+    /// writes that are still in flight. If the old connection was to another server, the transactions for those writes
+    /// arrive before the leader answers REVALIDATE, so their zxids are at most `Client::since`.
     ///
-    /// One case is not covered: the previous server forwards a request after the leader has confirmed the session, and
-    /// the leader refuses it. This server may then mistake the error for the result of its own request with the same
-    /// xid, and the client never receives the real reply.
+    /// One case is not covered: the client's previous server may forward a request after the leader has answered
+    /// REVALIDATE. The leader refuses that request with an error transaction. If a request on the new connection has
+    /// the same xid, this server may reply with that error, and the client never receives the real reply.
     pub(super) fn requester_of(&mut self, clients: &Clients<C>, record: &TxnRecord) -> Option<Requester> {
         let answers = |xid: Xid, op: i32| {
             xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
@@ -310,8 +311,8 @@ impl<C: Connection> Node<C> {
     /// Handles the leader's answer to REVALIDATE.
     pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
-        // If no client is waiting for this answer, the client has disconnected or reconnected since this server sent
-        // REVALIDATE. Ignore the answer: a new connection sends its own REVALIDATE and gets its own answer.
+        // Ignore the answer if no client is waiting for it. The client has then disconnected or moved to an observer
+        // since this server sent REVALIDATE.
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
@@ -331,9 +332,9 @@ impl<C: Connection> Node<C> {
     /// Records that a session's client has connected to `observer`. Call this when the observer asks whether the
     /// session is still valid.
     ///
-    /// If the client is still connected to this server, closes that connection immediately. Otherwise a late request on
-    /// it could reach the leader after the observer's request, and the observer could mistake the resulting transaction
-    /// for the result of a request that it forwarded itself.
+    /// If the client is still connected to this server, closes that connection immediately. Otherwise a late write on
+    /// the old connection could still reach the leader. The observer could then mistake that write's transaction for
+    /// the result of a request on the new connection.
     pub fn observer_serves(&mut self, observer: LearnerKey, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(learning) = self.duty.learning() {
             learning.leave(&mut self.common.clients, session, outputs);
@@ -341,18 +342,19 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Forgets which server a session's client is connected to. Call this when an observer has asked about a session
-    /// that turns out not to exist. Applying closeSession normally removes this entry, but in this case the session was
-    /// closed before the observer's request arrived.
+    /// Forgets which server the client of a nonexistent session is connected to. When an observer asks to revalidate a
+    /// session, this server records the observer as the session's owner. Closing the session normally removes that
+    /// record. Call this function if the session turns out to be closed already, because the record would otherwise
+    /// stay forever.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);
         }
     }
 
-    /// Returns whether `observer` may forward a write for `session` through this server. It may not if the client is
-    /// known to have moved to this server or to another of its observers. The leader cannot make this check, because it
-    /// sees this server and its observers as a single learner.
+    /// Returns whether `observer` may forward a write for `session` through this server. Returns `false` if the client
+    /// is known to have moved to this server or to another of this server's observers. The leader cannot make this
+    /// check, because it sees this server and its observers as a single learner.
     pub fn may_write(&self, observer: LearnerKey, session: SessionId) -> bool {
         let Duty::Learning(learning) = &self.duty else {
             return true;

@@ -2,8 +2,8 @@
 //!
 //! A *local session* is created, renewed, expired and closed without a transaction. It may write like any other
 //! session, but cannot own ephemeral nodes: before it creates its first one, a separate transaction makes the session
-//! global. A local session ends when its server's role ends. A client that reconnects after that, or connects to
-//! another server, finds its session expired.
+//! global. A server discards its local sessions whenever its role changes, for example when it loses its leader. A
+//! client that reconnects after that, or connects to another server, finds its session expired.
 //!
 //! A *read-only* server has lost its ensemble or has not found it yet. Clients that allow read-only mode can read from
 //! the server but not write. All sessions created by such a server are local.
@@ -176,7 +176,7 @@ impl<C: Connection> Node<C> {
 
 /// Global sessions that ended recently.
 pub(super) struct RecentlyEndedSessions {
-    /// How long, at least, to remember that a session has ended. This is the maximum session timeout, because a live
+    /// Minimum time for which an ended session is remembered. This equals the maximum session timeout, because a live
     /// client never stays silent for longer than that.
     kept_ms: u64,
     lately: BTreeSet<SessionId>,

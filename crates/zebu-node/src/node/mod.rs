@@ -218,9 +218,9 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // If the tree is still marked as fuzzy, its snapshot includes effects of transactions that are missing from
-            // the log. A standalone server cannot fetch those transactions from anywhere else, so count this as a
-            // digest mismatch.
+            // The snapshot was written while transactions were being applied, and the log ends too early to make the
+            // tree consistent. A standalone server cannot fetch the missing transactions from another server, so count
+            // this as a digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -228,7 +228,8 @@ impl<C: Connection> Node<C> {
         node
     }
 
-    /// Creates the node for an ensemble member. The server does not serve clients until it has a role.
+    /// Creates a `Node` for a server in an ensemble. The server does not serve clients until it takes a role, such as
+    /// leader or follower.
     #[must_use]
     pub fn in_ensemble(config: NodeConfig, replica: &Replica, now: Now) -> Self {
         let settings = replica.tree().settings().clone();
@@ -307,8 +308,8 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::ReadOnly;
     }
 
-    /// Ends the current role because this server has lost its leader. Closes all client connections without answering
-    /// their requests. Transactions that are in flight are not discarded.
+    /// Ends the current role, for example because this server has lost its leader or has stepped down. Closes all
+    /// client connections without answering their requests. Transactions that are in flight are not discarded.
     pub fn end_role(&mut self, outputs: &mut impl Outputs<C>) -> Abandoned {
         let common = &mut self.common;
         let clients = core::mem::replace(&mut common.clients, Clients::new(common.config.tick_ms));

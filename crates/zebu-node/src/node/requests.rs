@@ -103,7 +103,7 @@ pub(super) struct Queued {
     pub(super) kind: PendingKind,
 }
 
-/// How a request will be answered, and what it waits for.
+/// The kind of a queued request. This determines when the request can be answered, and with which reply.
 pub(super) enum PendingKind {
     /// The request waits until its transaction is applied.
     Write(Create2Elements),
@@ -123,11 +123,12 @@ pub(super) enum PendingKind {
     /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
     /// is then dropped without a reply.
     Dropped,
-    /// Not a request, but a barrier that holds back the requests queued behind it. It is lifted once the writes that
-    /// the session sent on previous connections have taken effect. `due` is the last transaction that must be applied
-    /// first. On a learner, it is `None` until the leader has answered the sync request sent for this barrier.
+    /// A barrier that holds back the later requests in the queue; it is not a request itself. The barrier is lifted
+    /// once the writes that the session sent on previous connections have taken effect. `due` is the last transaction
+    /// that must be applied first. On a learner, `due` is `None` until the leader has answered the sync request sent
+    /// for this barrier.
     EarlierWrites { due: Option<Zxid> },
-    /// The request is a handshake and waits for the transaction that creates the session.
+    /// A connect request for a new session. It is answered once the createSession transaction is applied.
     Connect {
         session: SessionId,
         read_only: Option<bool>,
@@ -273,9 +274,9 @@ impl<C: Connection> Node<C> {
     /// Handles a request from a learner: a client write, or a request to create or close a session. Always produces a
     /// transaction, because the learner waits for one with this session and xid.
     ///
-    /// Even operations that clients should never send produce a transaction. Java learners forward client requests
-    /// whose opcode is check (before 3.8.5 and 3.9.3), createSession, or the leader's internal container deletion. A
-    /// Java leader executes such a deletion without checking ACLs.
+    /// Even operations that clients should never send produce a transaction, because Java learners forward some of
+    /// them. One is createSession. Another is check, which they forward before releases 3.8.5 and 3.9.3. The third is
+    /// the leader's internal deleteContainer, which a Java leader executes without checking ACLs.
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -311,8 +312,8 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // On a learner, count a pending write as abandoned (never to be answered) right away. Once the client has
-            // disconnected, the learner can no longer match the write to its transaction.
+            // A learner cannot match a write to its transaction once the client has disconnected. So a learner counts
+            // the write as abandoned now, instead of when the transaction is applied.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -339,8 +340,9 @@ impl Deciding {
         }
     }
 
-    /// Creates the transaction for a request. Returns the positions of any create2 operations in a multi, which are
-    /// needed to build the reply. Returns an error code if no transaction was created.
+    /// Creates the transaction for a request, or returns an error code if the request is refused without a transaction.
+    /// On success, the result lists the positions of any create2 operations in a multi, which are needed to build the
+    /// reply.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -403,12 +405,12 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether `session` could be a local session that is allowed to write. This is the case if it is a live
-    /// local session on this server. It is also assumed if another server created the session, because that server
-    /// checks the session before forwarding its writes.
+    /// Returns whether to accept a write from `session` as coming from a local session. If this server created the
+    /// session, it must be a live local session. If another server created it, the leader trusts that server to check
+    /// the session before forwarding writes.
     ///
-    /// A global session that has recently ended is not mistaken for a local one, although a learner may still forward
-    /// its writes. (Java ZooKeeper carries out such a write.)
+    /// Returns `false` for a global session that ended recently. A learner that does not know this yet may still
+    /// forward the session's writes, and they must be refused. (Java ZooKeeper carries out such writes.)
     fn may_be_local<C: Connection>(&self, common: &Common<C>, session: SessionId) -> bool {
         let leading = self.leading.as_ref();
         let was_global = leading.is_some_and(|leading| leading.recently_ended.contains(session));

@@ -17,7 +17,8 @@ use crate::read::Replica;
 pub enum RestoreStep {
     /// Refuse client writes from now on. Sessions can still be created and closed.
     Begin,
-    /// Change the tree. Each list of changes becomes one transaction; see [`zebu_tree::Pending::prepare_exactly`].
+    /// Change the tree. The outer vector has one entry per transaction, and each inner vector holds that transaction's
+    /// changes. See [`zebu_tree::Pending::prepare_exactly`].
     Change(Vec<Vec<Txn>>),
     /// Accept client writes again.
     End,
@@ -27,9 +28,9 @@ impl<C: Connection> Node<C> {
     /// Performs one step of restoring the tree from a snapshot. Returns the zxid of the last transaction prepared so
     /// far. The step is complete once that transaction is applied.
     ///
-    /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, its role has ended
-    /// since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the current
-    /// leader.
+    /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, it has lost its
+    /// leadership since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the
+    /// current leader.
     pub fn restore(&mut self, replica: &Replica, step: RestoreStep, now: Now) -> Option<Zxid> {
         let Duty::Deciding(deciding) = &mut self.duty else {
             return None;

@@ -160,9 +160,9 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
     }
 }
 
-/// A Java leader reports the zxid that starts its epoch to clients, although no transaction has this zxid. If the
-/// leader is replaced before the epoch has any transactions, its successors never see this zxid. They must still let
-/// those clients connect.
+/// A new Java leader gives its clients a zxid that only marks the start of its epoch and belongs to no transaction. If
+/// that leader is replaced before the epoch has any transactions, later leaders never see this zxid. They must still
+/// let those clients connect.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -481,9 +481,9 @@ fn revalidating_a_session_closes_its_previous_connection() {
     assert!(members.leader.replica.tree().node("/new").is_some());
 }
 
-/// A client connects to a follower, which asks the leader to revalidate the session. Before the leader answers, the
-/// client moves to one of the follower's observers, which also asks. The leader answers both requests in order. Between
-/// the two answers, the follower must not serve the client.
+/// A client reconnects to a follower, and the follower asks the leader to revalidate the session. Before the answer
+/// arrives, the client moves to one of the follower's observers. When the answer does arrive, the follower must not
+/// serve the client's old connection.
 #[test]
 fn a_waiting_client_is_closed_when_its_session_moves_to_an_observer() {
     let mut members = Members::new(1, |_| {});

@@ -337,8 +337,8 @@ fn a_local_session_can_be_resumed_only_on_its_own_server() {
     }
 }
 
-/// Regression test for a bug found by the simulator. A server resumes a local session without asking the leader. As a
-/// result, it did not wait for the results of requests that were still in flight from the old connection.
+/// Regression test for a bug found by the simulator. A server resumes local sessions without asking the leader. It used
+/// to do so without waiting for requests that were still in flight from the old connection.
 #[test]
 fn a_resumed_local_session_does_not_receive_replies_to_earlier_requests() {
     let node_exists = ErrorCode::NodeExists.code();

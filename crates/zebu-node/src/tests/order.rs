@@ -204,8 +204,8 @@ fn zebu_connection(conn: &super::bench::FakeConn) -> crate::ConnId {
     conn.id()
 }
 
-/// Each call removes a limited number of containers, even if the per-minute limit is high. Otherwise clients would be
-/// blocked until every container was removed.
+/// Each call to `Node::tick` removes a limited number of containers, even if the per-minute limit is high. Otherwise
+/// clients would be blocked until every container was removed.
 #[test]
 fn one_tick_removes_a_limited_number_of_containers() {
     const CONTAINERS: i32 = 200;

@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the memory held here. Then reserves room for whatever the next `removals` record removals may release, so
-    /// that those removals need not allocate.
+    /// Frees the pages and hash chains that the table has released. Then reserves enough capacity that removing up to
+    /// `removals` more records from the table needs no allocation.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -70,7 +70,8 @@ struct Page<T> {
     /// the list.
     free: u32,
     used: usize,
-    /// The previous and next pages in whichever list this page is on: `Table::roomy` or `Table::vacant`.
+    /// Links in the list of pages with free entries (`Table::roomy`). The list of unallocated pages (`Table::vacant`)
+    /// uses only `next`.
     previous: u32,
     next: u32,
 }
@@ -203,7 +204,7 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // Skipping an empty page counts as examining one entry.
+            // Moving to the next page also counts towards the `count` limit, even if the page was empty.
             left = left.saturating_sub(1);
         }
         None
@@ -311,8 +312,8 @@ impl<T: Hashed> Table<T> {
         &mut self.chains[place / PAGE][place % PAGE]
     }
 
-    /// Returns the index of the hash chain for `hash`. This is the low bits of the hash. If the table has not yet grown
-    /// to have a chain with that index, one bit fewer is used.
+    /// Returns the index of the hash chain for `hash`. The index consists of the hash's low bits. If that chain does
+    /// not exist yet, the highest of those bits is dropped. For example, with six chains, hash 7 selects chain 3.
     const fn place(&self, hash: u32) -> usize {
         let mask = self.chain_count.next_power_of_two() - 1;
         let place = hash as usize & mask;
@@ -323,7 +324,8 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Adds a chain by splitting an existing one. Moves the records whose hashes belong to the new chain.
+    /// Grows the table by one hash chain. The records of one existing chain are divided between that chain and the new
+    /// one, according to their hashes.
     fn split(&mut self) {
         if self.chain_count.is_multiple_of(PAGE) {
             self.chains.push(Vec::new());

@@ -130,8 +130,8 @@ impl<'a> Differences<'a> {
         sent
     }
 
-    /// Returns the record that this node should log in place of the Java server's `record`, or `None` if it should log
-    /// nothing.
+    /// Converts a log record from the Java recording into the record that zebu is expected to write for the same
+    /// request. Returns `None` if zebu is expected to log nothing.
     pub(super) fn expected_record(&self, record: &Logged) -> Option<Vec<u8>> {
         if record.name == "error/set-data-null-path" {
             return None;
@@ -163,7 +163,8 @@ impl<'a> Differences<'a> {
     }
 }
 
-/// Returns the reply to a multi whose only element is refused because of its flags.
+/// Returns the expected reply to a multi that contains a single create with invalid flags. The create fails with
+/// `BadArguments`.
 fn refused_element(header: ReplyHeader) -> Vec<u8> {
     assert_eq!(header.err, ErrorCode::MarshallingError.code());
     let mut out = reply(ReplyHeader::ok(header.xid, header.zxid));
@@ -199,8 +200,8 @@ fn header(payload: &[u8]) -> ReplyHeader {
     ReplyHeader::decode(&mut Reader::new(payload)).unwrap()
 }
 
-/// Converts the log record of a multi containing a create2 to Java ZooKeeper 3.9's format. Java ZooKeeper 3.8 logs a
-/// create instead of the create2.
+/// Converts a multi's log record from Java ZooKeeper 3.8's format to 3.9's. Release 3.8 logs a create2 operation as a
+/// plain create, so this changes the first operation back into a create2.
 fn with_create2(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     if let Txn::Multi(elements) = &mut record.txn

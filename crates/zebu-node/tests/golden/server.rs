@@ -17,7 +17,8 @@ use zebu_tree::{Settings, Tree};
 
 use super::fixture::Run;
 
-/// Which component, the node or the replica, answers reads that do not have to wait for earlier requests.
+/// Selects how the test server handles reads: queued in the `Node` together with writes, or answered directly from the
+/// tree in the `Replica`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reads {
     /// Pass the read to the node, like a write.
@@ -78,7 +79,7 @@ impl Conn {
     }
 }
 
-/// Collects the node's output, storing each frame in the connection that it is addressed to.
+/// Replaces the network in these tests. Appends each outgoing frame to its connection's `sent` queue.
 struct Wire;
 
 impl Outputs<Conn> for Wire {

@@ -61,7 +61,8 @@ impl<'a> ConnectRequest<'a> {
 pub struct ConnectResponse {
     /// Negotiated session timeout in milliseconds; 0 if the session is invalid.
     pub timeout_ms: i32,
-    /// The session, or [`SessionId::NONE`] if it is invalid.
+    /// Id of the new or resumed session. [`SessionId::NONE`] if the requested session has expired or the password is
+    /// wrong.
     pub session: SessionId,
     /// The session's password; zeros if the session is invalid.
     pub password: Password,

@@ -130,7 +130,7 @@ impl<'a> Reader<'a> {
         self.array(field).map(i64::from_be_bytes)
     }
 
-    /// Reads a buffer; `None` is null.
+    /// Reads a length-prefixed buffer. Returns `None` for a null buffer, which is encoded as length −1.
     ///
     /// # Errors
     /// [`DecodeErrorKind::Length`] for a length below −1, [`DecodeErrorKind::Short`] if the buffer runs past the end.
@@ -152,8 +152,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a buffer of at most `bytes_max` bytes; `None` is null. If the length is above the limit, this fails even
-    /// if the buffer's bytes have not arrived yet.
+    /// Reads a buffer of at most `bytes_max` bytes. Returns `None` for a null buffer. If the length is above the limit,
+    /// this fails even if the buffer's bytes have not arrived yet.
     ///
     /// # Errors
     /// [`DecodeErrorKind::Length`] for a length below −1 or above the limit, [`DecodeErrorKind::Short`] if the buffer
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
         self.buffer(field)
     }
 
-    /// Reads a string; `None` is null. Malformed UTF-8 becomes U+FFFD, as in Java.
+    /// Reads a string. Returns `None` for a null string. Malformed UTF-8 becomes U+FFFD, as in Java.
     ///
     /// # Errors
     /// Same as [`Reader::buffer`].
@@ -186,8 +186,8 @@ impl<'a> Reader<'a> {
             .ok_or_else(|| start.error(field, DecodeErrorKind::Null))
     }
 
-    /// Reads the number of elements in a vector; `None` is null. The sender can claim any number, so limit it with
-    /// [`Reader::capacity`] before allocating.
+    /// Reads the number of elements in a vector. Returns `None` for a null vector. The sender can claim any number, so
+    /// limit it with [`Reader::capacity`] before allocating.
     ///
     /// # Errors
     /// [`DecodeErrorKind::Short`] if fewer than 4 bytes are left.

@@ -49,7 +49,7 @@ pub trait Write {
         self.int(i32::try_from(len).expect("all inputs are far shorter"));
     }
 
-    /// Writes a buffer; `None` is null.
+    /// Writes a length-prefixed buffer. `None` is written as a null buffer (length −1).
     fn buffer(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             None => self.int(-1),
@@ -65,7 +65,7 @@ pub trait Write {
         self.buffer(Some(text.as_bytes()));
     }
 
-    /// Writes a string; `None` is null.
+    /// Writes a string. `None` is written as a null string (length −1).
     fn optional_string(&mut self, text: Option<&str>) {
         self.buffer(text.map(str::as_bytes));
     }

@@ -44,8 +44,8 @@ pub enum ConnectionVersion {
     SidOnly,
     /// The message contains one address. This is the default in every release since 3.5.
     V1,
-    /// The message contains several addresses. Used only with `multiAddress.enabled`; release 3.5 does not support this
-    /// format.
+    /// The format in which the sender can list several election addresses. Used only with `multiAddress.enabled`.
+    /// ZooKeeper 3.5 does not support it.
     V2,
 }
 

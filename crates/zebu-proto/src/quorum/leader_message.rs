@@ -36,7 +36,8 @@ pub enum LeaderMessage<B> {
         /// The snapshot contains all transactions up to this one, and possibly later ones.
         zxid: Zxid,
     },
-    /// NEWLEADER: tells the learner that it has now been sent all the history with which the new epoch starts.
+    /// NEWLEADER: marks the end of synchronization. The leader has now sent the learner all transactions from before
+    /// the new epoch.
     NewLeader {
         /// The epoch.
         epoch: Epoch,

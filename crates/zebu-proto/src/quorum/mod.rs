@@ -2,10 +2,10 @@
 //!
 //! Each server has two ports, each with its own protocol:
 //!
-//! | port | carries | start at |
+//! | port | carries | message types |
 //! |---|---|---|
 //! | election | an [`InitialMessage`], then frames ([`election_frame`]), each with a [`Notification`] | [`Notification`] |
-//! | quorum | consecutive [`QuorumPacket`]s; after SNAP, a snapshot without a length, see [`SnapshotStream`] | [`LearnerMessage`], [`LeaderMessage`] |
+//! | quorum | consecutive [`QuorumPacket`]s; a SNAP packet is followed by a snapshot with no length prefix ([`SnapshotStream`]) | [`LearnerMessage`], [`LeaderMessage`] |
 //!
 //! A [`QuorumConfig`] lists the servers and defines the quorums. It appears as text in both protocols and in the
 //! configuration files.

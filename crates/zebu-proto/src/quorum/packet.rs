@@ -12,7 +12,8 @@ pub const AUTHINFO_BYTES_MAX: usize = 16 << 20;
 /// Length of the type and zxid fields, in bytes.
 const HEAD_BYTES: usize = 12;
 
-/// Minimum length of an identity, in bytes: two length fields.
+/// Minimum encoded size of one client identity in `authinfo`, in bytes. An identity is two strings (scheme and id),
+/// each with a 4-byte length prefix.
 const ID_BYTES_MIN: usize = 8;
 
 /// A quorum packet type.

@@ -64,7 +64,7 @@ impl TxnHeader {
 /// Source: `org.apache.zookeeper.txn.TxnDigest`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnDigest {
-    /// Version of the digest algorithm. This crate computes version [`TxnDigest::VERSION`].
+    /// Version of the digest algorithm. Zebu computes version [`TxnDigest::VERSION`].
     pub version: i32,
     /// Wrapping sum of the digests of all nodes.
     pub tree: u64,

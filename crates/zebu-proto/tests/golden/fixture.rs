@@ -14,7 +14,7 @@ pub(crate) enum Release {
 
 /// A frame without its length field.
 pub(crate) struct Frame {
-    /// A `group/step` label that says what the program that recorded the traffic was doing when this frame was sent.
+    /// The step of the recording that produced this frame, in the form `group/step`. For example: `create/ephemeral`.
     pub(crate) name: &'static str,
     pub(crate) direction: Direction,
     pub(crate) payload: Vec<u8>,

@@ -155,8 +155,8 @@ fn removal(s: &mut Script<'_>) {
     s.reply("event/ttl-created", 15, 0x1_0000_0010, &Body::Created("/app/ttl", stat));
 }
 
-/// Checks the former leader's replies after it is restarted without the other two servers and serves clients in
-/// read-only mode.
+/// Checks the replies of a server in read-only mode. For this part of the recording, the former leader was restarted
+/// alone, so it had no quorum.
 fn read_only(s: &mut Script<'_>) {
     let request = ConnectRequest {
         read_only: Some(true),

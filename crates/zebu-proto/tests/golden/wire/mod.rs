@@ -26,8 +26,8 @@ use self::reply::Body;
 use super::fixture::{Direction, Frame, Release, Run, Setup, each_release, hex};
 use super::request_bytes;
 
-/// The first parts of the `group/step` labels on the frames recorded from the standalone server. Each group has one
-/// test.
+/// The groups of frames in the standalone server's recording. For example, a frame labelled `create/ephemeral` is in
+/// the group `create`. Each group has one test.
 const GROUPS: [&str; 30] = [
     "add-watch",
     "auth",
@@ -171,8 +171,8 @@ impl<'a> Script<'a> {
         body.check(rest);
     }
 
-    /// Checks the next reply labelled `name`, for a request with a watch type that was added in Java ZooKeeper 3.9.
-    /// Release 3.9 reports success with an empty body, and release 3.8 reports an error.
+    /// Checks the next reply labelled `name`. Use this if the request has a watch type that is new in Java ZooKeeper
+    /// 3.9. Release 3.9 reports success with an empty body, and release 3.8 reports an error.
     #[track_caller]
     fn known_since_39(&mut self, name: &str, xid: i32, zxid: i64) {
         if self.is_380() {
