@@ -65,9 +65,10 @@ pub(crate) struct Conn {
     pub(crate) reserved: AtomicUsize,
     /// Number of bytes received so far for an incomplete request.
     pub(crate) unfinished: AtomicUsize,
-    /// Value of `unfinished` at the last periodic check for stalled clients. It shows how much of a request has arrived
-    /// since then. `had_paused` records whether that check found the client to be sending too slowly.
+    /// Number of bytes of the incomplete request that had arrived by the last periodic check for stalled clients. The
+    /// next check uses this number to measure the client's progress.
     unfinished_before: AtomicUsize,
+    /// Whether the last periodic check found that the client was sending a large request too slowly.
     had_paused: AtomicBool,
 }
 

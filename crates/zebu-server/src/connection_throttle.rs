@@ -204,7 +204,7 @@ mod tests {
         assert!(is(0.5), "the probability changes only after the configured interval");
         assert!(!admit(22));
         assert!(is(1.0));
-        // The bucket has been refilled with a token, but the probability of refusing a connection falls only to 75%.
+        // The bucket is full again. This lowers the probability of a refusal by one step, from 100% to 75%.
         admit(1001);
         assert!(is(0.75));
         for at in [2002, 3003, 4004, 5005] {

@@ -291,8 +291,9 @@ mod tests {
         let set_low = |is_low| {
             server.shared.disk_room.is_low.store(is_low, Ordering::Relaxed);
             let (done, is_done) = sync_channel(1);
-            // The node thread notices the new value of `is_low` only at the end of a batch of events, so wait until it
-            // handles a second batch.
+            // The node thread checks for low disk space only at the end of each batch of events. Send it two events,
+            // one after the other. Once it handles the second event, it has finished the first batch and seen the
+            // change.
             for _ in 0..2 {
                 let done = done.clone();
                 server

@@ -33,8 +33,8 @@ pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 /// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Receives a message once this restore step's changes have been applied. It is dropped without a message if the
-    /// changes cannot be made, or may have been lost because the server's role changed.
+    /// Channel that signals when this step's changes have been applied. If the changes cannot be made, the channel is
+    /// closed without a message. The same happens if they may have been lost because the server's role changed.
     pub(crate) done: SyncSender<()>,
 }
 
@@ -128,8 +128,9 @@ impl NodeQueue {
         }
     }
 
-    /// Adds an event that covers `txns` transactions. If there are only a few and the node thread is asleep, the
-    /// calling thread handles the event itself, so the caller must not hold any locks.
+    /// Queues an event, or handles it directly on the calling thread. The caller must therefore not hold any locks. An
+    /// event is handled directly only if it is small and the node thread is asleep. `txns` gives its size, as a number
+    /// of transactions.
     pub(crate) fn push_or_handle(&self, txns: usize, event: NodeEvent) {
         let shortcut = self.shortcut.get().filter(|_| txns <= SHORTCUT_TXNS_MAX);
         let unhandled = match shortcut.and_then(Weak::upgrade) {

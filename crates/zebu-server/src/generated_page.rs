@@ -7,8 +7,9 @@ pub(crate) fn path_of(page: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page)
 }
 
-/// Checks that a page ends with `generated`, preceded by a comment naming the calling test, `test`. If
-/// `ZEBU_UPDATE_DOCS` is set, updates the page instead.
+/// Checks that the generated section at the end of a documentation page equals `generated`. The section starts after an
+/// HTML comment that names the generating test; pass that name as `test`. If `ZEBU_UPDATE_DOCS` is set, rewrites the
+/// section instead.
 pub(crate) fn check(page: &str, test: &str, generated: &str) {
     let path = path_of(page);
     let found = std::fs::read_to_string(&path).expect("the page exists");

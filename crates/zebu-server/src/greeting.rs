@@ -34,7 +34,7 @@ const TURN: Duration = Duration::from_secs(1);
 
 /// A connection after its TLS handshake, with the client's certificate.
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
-/// Why a TLS handshake failed, along with the connection.
+/// A failed TLS handshake: the error message and the socket.
 type Failed = (String, TcpStream);
 /// The outcome of setting up a new connection: on success, the socket and its TLS state, if any. On failure, it holds
 /// the socket if that must stay open until the client has received a TLS alert.
@@ -108,8 +108,8 @@ impl Port {
         let (socket, secured) = match secured {
             Ok(secured) => secured,
             Err(socket) => {
-                // Release this connection's slot in the connection limits now, before the client can see that it is
-                // closed.
+                // Stop counting this connection toward the connection limits before closing the socket. The client may
+                // reconnect as soon as it sees the close.
                 drop(place);
                 if let Some(socket) = socket {
                     linger(socket).await;

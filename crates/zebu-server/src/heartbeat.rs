@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use zebu_proto::Millis;
 
-/// Interval between the periodic checks of all client connections. Each check records a heartbeat.
+/// How often a client-serving thread checks all client connections. The thread also updates the `Heartbeat` each time,
+/// to show that it is still running.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Shows whether the client-serving threads are running. One of them updates it on each periodic check of all
-/// connections.
+/// Detects stalls of the threads that serve clients. One of these threads records a heartbeat at regular intervals, so
+/// a late heartbeat indicates a stall.
 #[derive(Default)]
 pub(crate) struct Heartbeat {
     /// Time of the last heartbeat.
@@ -42,8 +43,9 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Returns how many of the `waited_ms` milliseconds before `now` the client-serving threads were running rather
-    /// than stalled. Call this once after each wait, because every call resets the recorded stall time.
+    /// Returns for how many milliseconds the server was able to serve clients during a wait that has just ended. This
+    /// is the length of the wait, `waited_ms`, minus any stalls. Call this once after each wait, because every call
+    /// resets the recorded stall time.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 /// How long repeats of an error from the same address are suppressed after it is logged.
 const QUIET: Duration = Duration::from_secs(3600);
-/// Maximum number of errors to remember. Beyond this, new errors are treated as repeats.
+/// Maximum number of errors to remember. At this limit, new errors are suppressed too, until an old entry expires.
 const REMEMBERED_MAX: usize = 256;
 
 /// Recently logged errors, each with the address of the client that caused it.

@@ -49,8 +49,8 @@ pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
     drop(replica);
-    // The old watches are freed on a new thread. Starting it delays the upcoming leader election, so skip this if there
-    // is nothing to free.
+    // Free the old watch table on a new thread, unless the table holds nothing. Starting a thread delays the upcoming
+    // leader election.
     if !before.is_empty() || before.wants_sweep() {
         free(shared, before);
     }

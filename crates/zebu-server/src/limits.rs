@@ -33,8 +33,8 @@ const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the server-wide total only if they exceed this number, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
-/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. This applies
-/// only while the server's unsent replies total more than [`UNSENT_BYTES_TOTAL_MAX`].
+/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. Stalled
+/// connections are closed only when memory is short, either for unsent replies or for large incoming requests.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
 /// Hard limit on one connection's unsent bytes, not counting node data that replies reference without copying. Watch
 /// events and some replies keep piling up when a client stops reading. Above this limit, the server closes the
@@ -69,8 +69,8 @@ pub(crate) struct Limits {
     request_bytes: AtomicUsize,
     /// Total size of the unsent replies, excluding node data that they reference in the tree instead of copying.
     unsent_bytes: AtomicUsize,
-    /// Total size of the node data that unsent replies reference instead of copying. The tree may have replaced some of
-    /// it since.
+    /// Total size of the node data that unsent replies share with the tree (by reference, without a copy). The tree may
+    /// have replaced some of this data since.
     shared_bytes: AtomicUsize,
     /// Size of the old node data that is no longer in the tree but is kept in memory by unsent replies, as last
     /// measured.
@@ -83,8 +83,9 @@ pub(crate) struct Limits {
 
 /// A snapshot of the memory used by all connections.
 pub(crate) struct Held {
-    /// Number of requests in flight. `request_bytes` is their total size.
+    /// Number of requests in flight.
     pub(crate) requests: usize,
+    /// Total size of the requests in flight, including a fixed overhead per request.
     pub(crate) request_bytes: usize,
     /// Reply bytes not yet sent.
     pub(crate) unsent_bytes: usize,
@@ -185,8 +186,8 @@ impl Limits {
         after
     }
 
-    /// Like [`Limits::unsent`], but for node data that replies reference in the tree instead of copying. Such data does
-    /// not count as memory used by replies.
+    /// Like [`Limits::unsent`], but for node data that the replies share with the tree. Shared data is not a copy, so
+    /// it does not count as memory used by replies.
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
         adjust(&self.shared_bytes, counted, unsent);
         unsent
@@ -208,7 +209,8 @@ impl Limits {
         self.unsent_bytes.load(Ordering::Relaxed) + self.replaced_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns how many bytes unsent replies are over [`UNSENT_BYTES_TOTAL_MAX`], or 0 if they are within it.
+    /// Returns the amount by which the total size of unsent replies exceeds [`UNSENT_BYTES_TOTAL_MAX`], or 0 if it does
+    /// not.
     pub(crate) fn unsent_excess(&self) -> usize {
         self.unsent_total().saturating_sub(UNSENT_BYTES_TOTAL_MAX)
     }
@@ -235,8 +237,8 @@ impl Limits {
             }
     }
 
-    /// Returns whether a connection has so many unsent bytes that it must be closed. `copied` is the number of unsent
-    /// bytes, excluding node data that replies reference instead of copying.
+    /// Returns whether a connection has so much unsent output that it must be closed. `copied` is the size of that
+    /// output, not counting node data shared with the tree.
     pub(crate) fn is_hopeless(&self, copied: usize) -> bool {
         copied > UNSENT_BYTES_HARD_MAX
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
@@ -248,8 +250,7 @@ impl Limits {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }
 
-    /// Returns whether there is enough memory to read and buffer requests that will have to wait before they are
-    /// handled.
+    /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.
     pub(crate) fn may_gather(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) <= PARTIAL_BYTES_GATHERED_MAX
     }
@@ -349,7 +350,8 @@ impl Drop for Wanted {
     }
 }
 
-/// Counts a waiting connection until this value is dropped, even if the wait is cancelled.
+/// Guard that increments the number of waiting connections, and decrements it on drop. This keeps the number correct
+/// even if the wait is cancelled.
 struct Waiter<'a>(&'a AtomicUsize);
 
 impl<'a> Waiter<'a> {
@@ -386,7 +388,8 @@ impl LargeRequests {
         bytes <= self.threshold || self.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.bytes_max
     }
 
-    /// Creates the counter for a new connection's large requests.
+    /// Creates a tracker for one new connection. It records how many bytes of the server-wide budget for large requests
+    /// that connection is using.
     pub(crate) fn share(&self) -> LargeShare {
         LargeShare {
             threshold: self.threshold,
@@ -406,7 +409,8 @@ pub(crate) struct LargeShare {
 }
 
 impl LargeShare {
-    /// Counts a request of this size as in flight. Returns `false` if there is not enough memory for it.
+    /// Reserves `bytes` of the budget for large requests. Returns `false` if too little of the budget is left. A small
+    /// request needs no reservation and always succeeds.
     pub(crate) fn begin(&self, bytes: usize) -> bool {
         if bytes <= self.threshold {
             return true;

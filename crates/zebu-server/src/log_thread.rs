@@ -184,7 +184,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let client = support::Client::new(server.client_address(), 30_000);
-        // This writer expects a different zxid, so the next batch makes the log thread panic.
+        // This writer believes that the log already ends at zxid 1000. The next batch has a lower zxid, which makes the
+        // log thread panic.
         let writer = server.shared.store.log_writer(Zxid(1000));
         let mut log = Log::start(&server.shared, writer).unwrap();
         log.hand_over(batch(&server.shared));

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Maximum number of entries in the tree's node storage to scan before unlocking the tree. One such scan takes a few
-/// hundred microseconds. Other clients on the same thread wait that long for each connection that is reading a long
-/// child list.
+/// Maximum number of entries in the tree's node storage to scan each time the tree is locked. One scan takes a few
+/// hundred microseconds. Each connection that is reading a long child list adds that much delay for the other clients
+/// on its thread.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

@@ -33,8 +33,9 @@ const HANDOVER_MS_MAX: u64 = 1000;
 /// transaction detects the mismatch again.
 const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
 
-/// Drives the node. A standalone server uses [`Alone`]. An ensemble member uses a driver that also communicates with
-/// the other servers.
+/// Connects the node thread's event loop to the server logic, which manages sessions and turns writes into
+/// transactions. There are two implementations: [`Alone`] for a standalone server, and `EnsembleDriver`, which also
+/// talks to the other servers.
 pub(crate) trait Driver: Send + 'static {
     /// Returns the node.
     fn node(&self) -> &ServerNode;
@@ -105,7 +106,7 @@ struct Seat<D> {
     shared: Arc<Shared>,
     /// `None` once the node thread is shutting down.
     driver: Option<D>,
-    /// When the node thread will wake up on its own.
+    /// The time at which the sleeping node thread will wake up if no event arrives.
     asleep_until: Millis,
     /// Whether another thread failed or panicked while handling events in place of the node thread. If so, no more
     /// events may be handled.
@@ -143,7 +144,7 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns when the event loop must run its next iteration, even if no event arrives.
+/// Returns the deadline for the event loop's next iteration, which must run even if no event arrives.
 fn next_step(driver: &mut impl Driver) -> Millis {
     match driver.host().replies.has_more() {
         true => Millis(0),
@@ -335,8 +336,8 @@ impl Driver for Alone {
                     node.committed(last);
                 }
             }
-            // Nothing to do: `Peer` events occur only in an ensemble, and the node thread's event loop has already
-            // handled the other three kinds.
+            // `Peer` events occur only in an ensemble. `Inspect`, `Restore` and `Stop` never get here, because
+            // `handle_all` handles them itself.
             NodeEvent::Peer(_) | NodeEvent::Inspect(_) | NodeEvent::Restore(_) | NodeEvent::Stop => {}
         }
         Ok(())

@@ -23,13 +23,14 @@ use crate::stats::ConnStats;
 pub(crate) struct Outbox {
     /// The write half of the socket. `None` after [`Outbox::release`].
     socket: RwLock<Option<OwnedWriteHalf>>,
-    /// Encrypts the output, if the client uses TLS. Only the task that serves the connection locks it.
+    /// TLS state for encrypting the output; `None` without TLS. Only the task that serves the connection locks this
+    /// mutex.
     records: Option<Arc<Mutex<Records>>>,
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
     /// Number of bytes left in the piece of output that is currently being written to the socket.
     writing: AtomicUsize,
-    /// Whether the piece of output being written is node data that is referenced in the tree rather than copied.
+    /// Whether the chunk being written is node data shared with the tree, rather than a copy.
     writes_shared: AtomicBool,
     /// Number of bytes that the socket has accepted.
     written: AtomicU64,
@@ -46,8 +47,8 @@ pub(crate) struct Queue {
     /// Number of unsent bytes that are currently counted toward the memory limits. Data shared with the tree is not
     /// included.
     counted: usize,
-    /// Number of unsent bytes that are node data referenced in the tree rather than copied, as last added to the
-    /// server-wide total.
+    /// Number of unsent bytes of node data that this queue shares with the tree. This is the amount currently included
+    /// in the server-wide total, so it may lag the queue's contents.
     counted_shared: usize,
     /// Number of bytes that [`Outbox::push`] has copied into the queue since the queue was last empty.
     pushed: usize,
@@ -197,10 +198,10 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Appends output that keeps coming even if the client stops reading: watch events, and replies to batched
-    /// requests. Returns how many bytes of such output are waiting, not counting node data that is referenced rather
-    /// than copied. The result also leaves out a large reply that the client is still reading, so that a watch event
-    /// arriving meanwhile does not get the connection closed.
+    /// Appends a watch event or a reply from the node thread. Returns the size of the backlog of such output. This
+    /// backlog can grow even if the client has stopped reading, so the caller closes the connection if it gets too
+    /// large. Node data shared with the tree is not counted. Neither are replies appended by other means, so a client
+    /// is not disconnected just for reading one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -216,9 +217,9 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
-    /// Checks whether there are `bytes` of memory for the reply that was just appended. If not, removes the reply by
-    /// truncating the queue to `mark`, its previous end. Returns whether the reply was kept. Call [`Outbox::count`]
-    /// after the last reply in a series.
+    /// Keeps the reply that was just appended, if the memory limits allow another `bytes` bytes. Otherwise, removes the
+    /// reply by truncating the queue to `mark`. Returns whether the reply was kept. Call [`Outbox::count`] after the
+    /// last reply in a series.
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
         if !fits {
@@ -257,7 +258,8 @@ impl Outbox {
         if self.len() == 0 {
             return false;
         }
-        // If another thread is writing, skip the value being written: the client is evidently reading its replies.
+        // Also visit the value that is partly written, unless another thread holds the writer lock. In that case, the
+        // value is being sent right now, so the client is not stalled.
         if let Some(writer) = self.writer.try_lock()
             && let Some(Chunk::Shared(value)) = &writer.current
         {
@@ -447,8 +449,8 @@ mod tests {
         Outbox::new(socket.unwrap().into_split().1, None)
     }
 
-    /// Several replies can share a long list of children. The list is not part of the tree, so it counts as memory used
-    /// by the replies.
+    /// Node data shared with the tree does not count as memory used by replies. A long list of children is also shared,
+    /// between replies, but it is not part of the tree. It must therefore be counted.
     #[tokio::test]
     async fn shared_bytes_that_are_not_part_of_the_tree_count_as_memory_of_replies() {
         const LEN: usize = 1 << 20;
@@ -469,8 +471,8 @@ mod tests {
         let (outbox, limits) = (outbox().await, limits());
         let mut queue = outbox.lock();
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
-        // The count returned by `push` excludes the reply that the client requested, but includes the event queued
-        // after it.
+        // Append a 1000-byte reply directly, then push a second 10-byte event. The backlog size that `push` returns
+        // must include both events, but not the reply.
         queue.rope.put(&[0; 1000]);
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}

@@ -20,9 +20,10 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections that the node thread writes to after each batch of events. This many writes take a few
-/// milliseconds. The other connections have to wait, for example when a node watched by 100,000 clients changes. Such a
-/// backlog always shrinks, because one batch contains requests from at most this many clients.
+/// Maximum number of connections that the node thread writes to after each batch of events. This limits the writing to
+/// a few milliseconds. Any remaining connections wait for later batches, for example after a change to a node that
+/// 100,000 clients watch. New requests cannot outpace the writes, because a batch of events is also limited to 2048
+/// clients.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Carries out the node thread's decisions about connections: appends output to their outboxes, and remembers which
@@ -31,19 +32,19 @@ pub(crate) struct Replies {
     shared: Arc<Shared>,
     /// Connections that have output to write.
     noted: VecDeque<ConnHandle>,
-    /// Addresses of clients that were disconnected for not reading their replies. The warnings about them are logged
-    /// later, when no client is waiting for this thread.
+    /// Addresses of clients that were disconnected for not reading their replies. The warnings about them are logged at
+    /// the next flush.
     hopeless: Vec<SocketAddr>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
-    /// Zxid of the last applied transaction. It is refreshed only when a client asks for a session or a transaction is
-    /// applied, so it may be stale at other times.
+    /// Zxid of the last applied transaction, for the statistics of new sessions. It is updated after each transaction,
+    /// and read from the tree again before each session request is handled.
     last_zxid: Zxid,
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// The latest series of requests answered for one connection. [`Replies::finish_run`] has yet to update that
-    /// connection's statistics and its count of requests in flight.
+    /// The most recent consecutive replies to one connection. They are not yet reflected in that connection's counters;
+    /// [`Replies::finish_run`] updates the counters for all of them at once.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush. `sent_bytes` is the length of the last packet.
     sent: u64,
@@ -53,8 +54,8 @@ pub(crate) struct Replies {
     /// Number of writes since the last flush that were not answered because their clients had closed the connections.
     unanswered: u64,
     read_latency: Run,
-    /// Latency of reads that had to wait for an earlier request. It holds the same values as `read_latency`, because
-    /// those are the only reads that the node thread answers.
+    /// Latency of reads that had to wait for an earlier request. The node thread answers only such reads, so this field
+    /// gets the same samples as `read_latency`. The two fields feed different metrics.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -128,8 +129,8 @@ impl Outputs<ConnHandle> for Replies {
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
-        // Add the connection to the list for `write_out`, which wakes it if it was paused until all its requests were
-        // answered.
+        // The connection's task may be paused until it has no requests in flight. Put the connection on the list that
+        // `write_out` processes, so that the task is woken.
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push_back(conn.clone());
         }
@@ -292,8 +293,8 @@ impl Replies {
         }
     }
 
-    /// Adds the size of the last packet to the total for watch events. Adds nothing if that packet has already been
-    /// counted as a reply.
+    /// Counts the last packet sent as a watch event, unless it was a reply. Counting a reply resets `sent_bytes` to
+    /// zero, so any size left there belongs to a watch event.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);
@@ -312,8 +313,9 @@ impl Replies {
         self.slow.forget_applied();
     }
 
-    /// Records the latest series of answered requests in their connection's statistics and in its count of requests in
-    /// flight. The replies themselves are already queued for sending.
+    /// Updates a connection's counters after one or more consecutive replies to it. Adds the requests to the
+    /// connection's statistics, and subtracts them from its requests in flight. The replies themselves are already
+    /// queued.
     fn finish_run(&mut self) {
         let Some(run) = self.run.take() else { return };
         let AnsweredRun { conn, count, .. } = run;

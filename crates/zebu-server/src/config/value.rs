@@ -13,8 +13,8 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// A choice between two strings, `word` and `otherwise`. Any value other than `word` is treated as `otherwise`,
-    /// which is the default.
+    /// An option that only one specific string, `word`, switches on. Every other value means the same as the string
+    /// `otherwise`. For example, only `skipACL=yes` disables ACL checks, and `skipACL=true` means `no`.
     Word {
         word: &'static str,
         otherwise: &'static str,
@@ -53,7 +53,7 @@ pub(super) enum Set {
         unit: &'static str,
         set: fn(&mut Draft, u64),
     },
-    /// A non-negative number. A negative value, usually −1, means "not set".
+    /// An optional number. Any negative value, usually −1, means "not set".
     OrNone {
         unit: &'static str,
         set: fn(&mut Draft, Option<u32>),
@@ -66,7 +66,8 @@ pub(super) enum Set {
         allowed: &'static str,
         set: fn(&mut Draft, &str) -> Option<()>,
     },
-    /// A string validated by `set`. An invalid string falls back to the default, with a notice.
+    /// A string that the `set` function validates and stores. If the string is invalid, the server reports a notice and
+    /// uses the default.
     TextOrDefault {
         allowed: &'static str,
         set: fn(&mut Draft, &str) -> Option<()>,

@@ -26,8 +26,8 @@ pub(super) struct Caller {
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,
-    /// Whether the caller would be refused as a regular client, because it cannot reach any client port or lacks the
-    /// required authentication.
+    /// Whether the server would refuse this caller if it connected as a normal ZooKeeper client. This is the case if
+    /// the caller cannot reach any client port, or lacks the required authentication.
     is_locked_out: bool,
 }
 

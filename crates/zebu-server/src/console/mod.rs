@@ -81,7 +81,8 @@ impl Console {
     /// Connects the console to the threads that serve clients, so that the console can modify nodes as an ordinary
     /// client.
     pub(crate) fn set_entrance(&self, entrance: Entrance) {
-        // The client-serving threads are started only once.
+        // `set` fails only on a second call. That cannot happen, because the threads that serve clients start only
+        // once.
         let _ = self.entrance.set(entrance);
     }
 
@@ -91,8 +92,8 @@ impl Console {
         *self.client_ports.lock() = addresses;
     }
 
-    /// Returns two flags: whether a client can reach the client port, and whether it can reach the secure client port.
-    /// `is_here` is true if the client runs on the same machine as the server.
+    /// Returns whether a client can reach the client port and the secure client port, in that order. Pass `true` for
+    /// `is_here` if the client runs on the same machine as the server.
     fn client_ports_of(&self, is_here: bool) -> [bool; 2] {
         let ports = *self.client_ports.lock();
         ports.map(|port| port.is_some_and(|port| is_here || !port.ip().to_canonical().is_loopback()))

@@ -17,7 +17,7 @@ struct Trial {
     _dir: tempfile::TempDir,
 }
 
-/// A request and its sender.
+/// The sender of a request.
 #[derive(Clone, Copy)]
 struct From {
     address: Ipv4Addr,

@@ -158,13 +158,14 @@ impl Authentication {
         }))
     }
 
-    /// Authenticates the peer on an incoming connection, if the peer uses SASL. A peer without SASL is refused if SASL
-    /// is required. On entry, `received` holds the bytes already read; on return, it holds the bytes following the SASL
-    /// packets. `hosts` returns the hosts of all ensemble members.
+    /// Authenticates the peer on an incoming connection. If SASL is optional, also accepts a peer that does not use
+    /// SASL. Pass the bytes already read from the connection in `received`. On return, `received` holds the bytes that
+    /// follow the SASL packets. The `hosts` function lists the hosts of the ensemble members, for checking a Kerberos
+    /// principal.
     ///
     /// # Errors
-    /// If authentication fails, or is required but missing. The caller must then close the connection. The error is
-    /// [`Unauthenticated::Closed`] if the other end has already closed the connection, and SASL is not required.
+    /// If authentication fails, or is required but missing. The caller must then close the connection. With optional
+    /// SASL, a peer that disconnects without starting SASL causes [`Unauthenticated::Closed`].
     pub(super) async fn accept(
         &self,
         transport: &mut Transport,

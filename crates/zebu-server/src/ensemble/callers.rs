@@ -31,7 +31,8 @@ impl CallerKind {
         let is_text = |bytes: &[u8]| bytes.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n'));
         match sent {
             word if word.trim_ascii_end().len() <= WORD_BYTES_MAX && is_text(word) => Self::Probe,
-            // No message from a ZooKeeper server starts with this many text characters.
+            // The first eight bytes of a ZooKeeper server's message are never all printable. If they are, the sender
+            // uses a text protocol such as HTTP.
             _ if is_text(sent.get(..TEXT_BYTES).unwrap_or(sent)) => Self::Text,
             // The first two bytes of a TLS handshake record: its type, and the major protocol version.
             [0x16, 0x03, ..] => Self::Tls,
@@ -41,9 +42,10 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs a warning if `port` received a connection that does not look like ZooKeeper's server protocol. Port probes
-    /// and repeats of a recent warning are not logged. Returns `true` if the kind of program is unknown: it may be a
-    /// server, so the caller must log the error instead.
+    /// Logs that `port` refused a connection because it began with text or with an unexpected TLS handshake. Port
+    /// probes and repeats of a recent message are not logged. If the connection may have come from a ZooKeeper server
+    /// (`CallerKind::Unknown`), logs nothing and returns `true`. The calling code must then log why the connection was
+    /// refused.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
@@ -77,8 +79,8 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // How real servers begin a connection: with the election port's initial message, with just a server id, or
-            // with a FOLLOWERINFO packet.
+            // The following bytes could come from a ZooKeeper server. They are the start of the election port's initial
+            // message, a bare server id, and the start of a FOLLOWERINFO packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

@@ -92,8 +92,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // Send the transactions that were held back for observers whose clients have not written recently. This comes
-        // after the urgent work, because no client is waiting for these transactions.
+        // Send deferred transactions to observers. Transactions are deferred for an observer whose clients have made no
+        // recent writes. No client is waiting for them, so they come after the urgent work.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -176,9 +176,10 @@ impl EnsembleDriver {
                 said,
                 unhandled,
             } => {
-                // If the connection to the leader is closed and these messages are more than a tick old, stop following
-                // now. Working through a backlog of old messages would keep this server serving clients without a
-                // leader. Newer messages are still handled, because clients may be waiting for the replies in them.
+                // Stop following now if the leader's connection has closed and the messages in this event are more than
+                // a tick old. Otherwise, this server would keep serving clients while it worked through the backlog,
+                // even though it has no leader. More recent messages are still handled, because they may contain
+                // results that clients are waiting for.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
@@ -281,9 +282,9 @@ pub(crate) struct ServerOutside {
     pub(super) listen_on_all_ips: bool,
     pub(super) protection: Arc<Protection>,
     pub(super) client_port: Arc<Mutex<ClientPort>>,
-    /// The port most recently opened for learners to connect to. It may have been closed since. Each event carries the
-    /// id of the port it came from, and is ignored unless that id equals `port_number`.
+    /// The port most recently opened for learners to connect to. It may have been closed since.
     pub(super) port: Option<QuorumPort>,
+    /// Generation number of `port`, not a TCP port number. Events tagged with an older number are ignored.
     pub(super) port_number: u64,
     pub(super) links: Links,
     pub(super) next_learner: Arc<AtomicU64>,

@@ -43,7 +43,7 @@ const PATIENCE: Patience = Patience {
 /// Timeout for the first lookup of the leader's host name. It is generous because a slow lookup does not mean that the
 /// leader has failed: a lookup takes ten seconds if the first two nameservers do not respond.
 const LOOK_UP: Duration = Duration::from_secs(12);
-/// Pause before retrying a failed lookup of the leader's host name.
+/// How long to wait before retrying a failed lookup of the leader's host name.
 const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 /// Minimum time between connection attempts when the leader hangs up without sending anything. With TLS or SASL, that
 /// may mean the leader rejected this server and will do so again.
@@ -86,8 +86,9 @@ struct Task {
 }
 
 impl LeaderConnection {
-    /// Waits for `delay`, then connects to the first reachable server. Results are sent to the node as events tagged
-    /// with `connection`.
+    /// Starts a thread that waits for `delay` and then connects to the first reachable server in `routes`. The thread
+    /// reports the outcome, and every message it receives, as events to the node thread. Each event carries the id
+    /// `connection`.
     ///
     /// # Errors
     /// If the thread cannot be started.
@@ -356,7 +357,7 @@ mod tests {
     use super::*;
     use crate::ensemble::dial::tests::{firewalled, refusing};
 
-    /// Time limits that allow only one attempt per address.
+    /// Connection timeouts with a retry period of zero, so each address is tried only once.
     const ONCE: Patience = Patience {
         answer: Duration::from_secs(20),
         again: Duration::ZERO,

@@ -26,12 +26,13 @@ const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
 /// one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
-/// An observer that has forwarded no client request for this long is called passive. When there are more than
-/// [`OBSERVERS_SENT_AT_ONCE`] observers, transactions are not sent to the passive ones immediately. Instead,
-/// [`Learners::take_turns`] sends them later, to one observer after another.
+/// How long an observer must go without forwarding a client request to count as passive, in milliseconds. If there are
+/// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
+/// [`Learners::take_turns`] sends them later, to one observer at a time.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of socket writes that send deferred transactions to observers in one iteration of the node thread's
-/// loop. These writes are rate-limited, and an idle server sleeps until the limit allows this many.
+/// Maximum number of passive observers that the node thread writes to in one iteration of its loop. The overall rate is
+/// limited to one observer per millisecond. An idle server therefore sleeps for this many milliseconds between
+/// iterations.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -41,7 +42,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The last observer whose deferred transactions were sent, and when. The round-robin continues from this observer.
+    /// The passive observer that was served last, and when. Passive observers have no recent client writes, so they
+    /// receive their transactions with a delay, in round-robin order.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
@@ -59,8 +61,8 @@ struct Broadcasts {
 
 struct Learner {
     link: Arc<Link>,
-    /// Packets from a shared stream that are meant for this learner, but have not been added to its connection's send
-    /// queue yet.
+    /// Broadcast packets (proposals, commits or informs) that have not been added to this learner's send queue yet.
+    /// This is a range in a buffer that several learners share.
     section: Option<Section>,
     /// Whether the last transaction was sent to the learner as an INFORM packet, which means that the learner is an
     /// observer.
@@ -81,14 +83,16 @@ pub(super) enum SyncKind {
     Snapshot,
 }
 
-/// The most urgent kind of packet that has been queued for a learner since the last flush.
+/// How urgently a learner's queued packets must be sent. The variants go from least to most urgent, and the most urgent
+/// packet queued since the last flush determines the value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
     /// The queue holds only transactions that were deferred because this observer has not forwarded a client request
     /// recently. `take_turns` sends them later.
     Deferred,
-    /// Only transactions for an observer. These are not urgent, because observers are never part of a quorum.
+    /// The learner is an observer, and its queue holds nothing but INFORM packets. These are not urgent, because
+    /// observers are never part of a quorum.
     Informs,
     Other,
 }
@@ -131,8 +135,8 @@ impl Broadcasts {
         }
     }
 
-    /// Queues `section`, a range of packets from a shared stream, on the connection `link`. First makes sure that the
-    /// stream has made those packets readable.
+    /// Adds a range of broadcast packets to a learner's send queue. Packets that are still in the stream's write buffer
+    /// are first sealed (made immutable), so that the connection can read them.
     fn hand_over(&mut self, link: &Link, section: Section) {
         self.proposals.seal_for(&section);
         self.informs.seal_for(&section);
@@ -188,7 +192,8 @@ impl Learners {
         self.links.values().filter(|learner| learner.sync == Some(sync)).count()
     }
 
-    /// Records that a learner has forwarded a client request, so that it receives the result without delay.
+    /// Records that a learner has forwarded a client request. The client is waiting for the result, so packets to this
+    /// learner get priority.
     pub(super) fn note_request(&mut self, id: LearnerId, now: Millis) {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.forwarded_at = Some(now);
@@ -215,7 +220,8 @@ impl Learners {
         self.broadcasts.send(learners, message);
     }
 
-    /// Queues a tree until the next flush. Packets that are queued afterwards are sent after the tree.
+    /// Queues a snapshot of the tree, to be sent at the next flush. Packets that are queued later are sent after the
+    /// snapshot.
     pub(super) fn send_tree(&mut self, id: LearnerId, source: TreeSource, applied: &Applied) {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.hand_over(&mut self.broadcasts);
@@ -274,9 +280,9 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Sends the transactions that were deferred for observers that have not forwarded a client request recently.
-    /// Serves one observer per millisecond, round-robin, so this costs at most 1,000 socket writes per second however
-    /// many observers there are. The delay holds up no replies, because the clients of these observers are not writing.
+    /// Sends deferred transactions to passive observers. An observer is passive if it has not forwarded a client
+    /// request recently, so the delay holds up no replies. Observers are served round-robin, one per millisecond. This
+    /// costs at most 1,000 socket writes per second, however many observers there are.
     pub(super) fn take_turns(&mut self, now: Millis) {
         let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
         let mut turns = due.min(TURNS_AT_ONCE);
@@ -288,8 +294,8 @@ impl Learners {
             if let Some(id) = next
                 && let Some(learner) = self.links.get_mut(&id)
             {
-                // A link that is still sending earlier packets needs no extra write, so it does not count toward the
-                // rate limit.
+                // If the connection is still busy with earlier packets, flushing only adds to its queue. That costs no
+                // socket write, so do not count it toward the limit of one write per millisecond.
                 turns -= u64::from(!learner.link.is_sending());
                 learner.flush(&mut self.broadcasts);
                 self.last_turn = Some((id, now));
@@ -336,8 +342,8 @@ impl Learner {
         }
     }
 
-    /// Adds this learner's pending packets from the shared stream to its connection's send queue. The caller must then
-    /// flush the connection.
+    /// Moves this learner's pending broadcast packets (proposals, commits or informs) to its connection's send queue.
+    /// The caller must then flush the connection.
     fn hand_over(&mut self, broadcasts: &mut Broadcasts) {
         if let Some(section) = self.section.take() {
             broadcasts.hand_over(&self.link, section);
@@ -482,7 +488,8 @@ mod tests {
                 session: SessionId(zxid.0),
                 valid: true,
             };
-            // The second learner receives no COMMIT packets, so its packets are not consecutive in the shared stream.
+            // Both learners read their proposals and commits from one shared buffer. The second learner gets no COMMIT
+            // packets, so it has to skip parts of that buffer.
             let mut sent = vec![(one, proposal.clone()), (two, proposal), (one, commit)];
             if zxid.0 % 7 == 0 {
                 sent.extend([(one, valid), (two, LeaderMessage::Ping { zxid })]);

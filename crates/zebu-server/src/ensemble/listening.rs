@@ -15,8 +15,8 @@ const BACKLOG: i32 = 128;
 pub(super) struct Opened {
     /// The listening sockets, each with the address that was requested.
     pub(super) listeners: Vec<(SocketAddr, TcpListener)>,
-    /// The bind errors. There is one for each address that is already in use, and one for each host name for which no
-    /// address could be bound.
+    /// At most one error per host. A host has an error if its name does not resolve, if none of its addresses could be
+    /// bound, or if one of its addresses is already in use.
     pub(super) failures: Vec<io::Error>,
 }
 
@@ -61,8 +61,8 @@ pub(super) fn open(places: &[Place], already: &[SocketAddr]) -> Opened {
     opened
 }
 
-/// Returns whether a listener on `open` also accepts connections to `address`. This is the case if the addresses are
-/// equal, or if `open` is the unspecified address (all interfaces).
+/// Returns whether a listener on `open` also accepts connections to `address`. The ports must be equal. The IP
+/// addresses must be equal too, unless `open` listens on all interfaces.
 pub(super) fn covers(open: &SocketAddr, address: &SocketAddr) -> bool {
     open.port() == address.port() && (open.ip() == address.ip() || open.ip().is_unspecified())
 }

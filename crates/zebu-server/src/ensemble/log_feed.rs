@@ -13,7 +13,7 @@ use crate::shared::Shared;
 use crate::thread::{PanicGuard, guarded};
 
 /// Waits until all queued packets have been sent to the learner, then reads the next batch of transactions from the
-/// log. Returns `None` if they are not in the log, or if sending the whole tree is cheaper.
+/// log. Returns `None` if the log cannot supply the requested transactions, or if sending the whole tree is cheaper.
 pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead) -> Option<LogPart> {
     let _guard = PanicGuard::new(shared);
     link.drained().await;

@@ -31,7 +31,7 @@ use crate::config::Config;
 use crate::links::transport::{ReadAhead, Transport, finish};
 use crate::start_error::StartError;
 
-/// TLS handshake timeout, the same as on client ports. Connections to a leader get longer: see
+/// TLS handshake timeout, the same as on client ports. Outgoing connections to a leader use a different timeout: see
 /// [`Protection::leader_answer_max`].
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
@@ -108,8 +108,9 @@ impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
     pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // A program that starts a TLS handshake or a SASL exchange may be a real server, because port probes do
-            // neither. Do not judge it by `received`, from which the SASL packets have already been removed.
+            // Port probes start neither a TLS handshake nor a SASL exchange, so a peer that did may be a ZooKeeper
+            // server. `received` is no help in these cases, because the handshake or SASL bytes have already been
+            // removed from it.
             Self::Tls(_) | Self::Slow(_) => CallerKind::Unknown,
             Self::Unauthenticated(Unauthenticated::Missing | Unauthenticated::Closed | Unauthenticated::Io(_)) => {
                 CallerKind::judge(received)
@@ -120,7 +121,8 @@ impl Unprotected {
     }
 }
 
-/// Reads the key, certificate and password files for server-to-server connections, without logging in anywhere.
+/// Checks that the key, certificate and password files for server-to-server connections are usable. Does not contact a
+/// Kerberos server.
 ///
 /// # Errors
 /// If a key, certificate or password file is unusable.

@@ -135,8 +135,8 @@ async fn caller_with_a_foreign_certificate_is_refused_with_the_cause() {
     assert!(refused.to_string().contains("certificate"), "{refused}");
 }
 
-/// A new Java leader opens its port, then writes a snapshot, and only then accepts connections. On the election port,
-/// servers accept connections at any time.
+/// A new Java leader opens its quorum port, but accepts no connections there until it has written a snapshot. Learners
+/// must therefore wait for up to `initLimit`. The election port has no such delay, so it keeps the usual timeouts.
 #[tokio::test]
 async fn a_leader_may_be_silent_for_as_long_as_the_init_limit() {
     let authority = Authority::new();
@@ -207,8 +207,9 @@ async fn certificate_that_does_not_name_its_server_is_logged_once_or_refused() {
     check(&strict, "zoo1").unwrap_err();
 }
 
-/// Returns settings that require SASL on outgoing (`by_learners`) or incoming (`by_servers`) connections. All users
-/// have the same password.
+/// Returns settings with SASL enabled. `by_learners` sets `learnerRequireSasl`, which makes this server authenticate
+/// itself when it connects. `by_servers` sets `serverRequireSasl`, which makes it refuse unauthenticated peers.
+/// `password` is used in both directions.
 pub(super) fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Protection {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jaas.conf");

@@ -107,7 +107,8 @@ impl Drop for Learner {
 }
 
 impl QuorumPort {
-    /// Opens a port for learners on the addresses in `places`. The port's events are tagged with `number`.
+    /// Starts listening for learners on the addresses in `places`. `number` is an id for this opening of the port, not
+    /// a TCP port number. The port's events carry it, so that late events from an earlier port can be ignored.
     pub(crate) fn open(
         runtime: &Handle,
         shared: &Arc<Shared>,
@@ -473,8 +474,8 @@ mod tests {
         })
     }
 
-    /// Closes a port and waits for its tasks to end. Call this before stopping the server: stopping blocks the thread
-    /// that runs these tasks, so the server would wait for them until it timed out.
+    /// Closes a port and waits for its tasks to end. Call this before stopping the server. `Server::stop` blocks the
+    /// test's only thread while it waits for these tasks, so they could not run and the wait would time out.
     async fn close(open: watch::Sender<()>) {
         let port = QuorumPort { open };
         port.close();

@@ -26,8 +26,8 @@ use crate::random::{Random, random_seed};
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
-/// Maximum size of the transactions that may be waiting to be written to this server's log while the other servers keep
-/// committing, in bytes. At 100 MB/s, this is enough for a two-second disk stall.
+/// How many bytes of transactions this server's log may lag by while the other servers keep committing. At 100 MB/s,
+/// this is enough for a two-second disk stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
 
 /// The history that a server has on disk.

@@ -34,7 +34,7 @@ impl Unserved {
         }
     }
 
-    /// Creates an outage that begins with server startup, at `now`.
+    /// Starts tracking the time between server startup, at `now`, and the moment the server first serves clients.
     pub(super) fn at_start(now: Millis) -> Self {
         Self {
             is_start: true,

@@ -116,8 +116,8 @@ impl Broadcast {
         })
     }
 
-    /// Makes the packets in the range `section` readable by connections, if they are not already. Does nothing if the
-    /// range belongs to another stream.
+    /// Ensures that connections can read the packets in `section`. Newly encoded packets are in a private write buffer,
+    /// and must first be moved to the shared chunk. Does nothing if `section` comes from a different `Broadcast`.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();

@@ -15,7 +15,7 @@ pub(crate) enum ElectionEvent {
         from: Sid,
         notification: Received,
     },
-    /// The election port is now connected to the given server, and was not before.
+    /// The given server has become reachable: there is now a connection to its election port.
     Reachable(Sid),
     /// The port failed to connect to the given server and has no other connection to it. It keeps retrying as long as
     /// there is a frame to send.
@@ -34,11 +34,11 @@ pub(crate) struct Received {
     pub(crate) state: PeerState,
     /// The server that the sender votes for or follows.
     pub(crate) leader: Sid,
-    /// The last zxid of the server in the `leader` field.
+    /// The last zxid of the proposed leader.
     pub(crate) zxid: Zxid,
     /// The sender's election round.
     pub(crate) round: Round,
-    /// The epoch of the server in the `leader` field.
+    /// The epoch of the proposed leader.
     pub(crate) peer_epoch: PeerEpoch,
     /// Notification format version.
     pub(crate) version: i32,

@@ -140,7 +140,7 @@ impl LeaderStats {
         self.pending_syncs.store(pending_syncs as u64, Ordering::Relaxed);
     }
 
-    /// Lets the admin server list the connections to these observers.
+    /// Stores the connections of the servers listed in `observers`, so that the admin server can report on them.
     fn publish_observers(&self, links: &[&Arc<Link>], observers: &BTreeSet<Sid>) {
         let links = links.iter().filter_map(|link| {
             let sid = link.sid().map(Sid).filter(|sid| observers.contains(sid))?;

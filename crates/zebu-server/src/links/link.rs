@@ -25,9 +25,9 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per connection, excluding packets shared with other connections. A learner forwards
-/// all its clients' writes over one connection, so this must exceed the limit on requests in flight (256 MiB, see
-/// `limits.rs`).
+/// Maximum number of unsent bytes per connection. The limit is checked whenever a packet is queued for this connection
+/// alone, but shared packets count toward it too. A learner forwards all of its clients' writes over one connection,
+/// and they can total 256 MiB (see `limits.rs`). This limit must be higher than that.
 const OWN_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -43,7 +43,7 @@ const WRITE_BYTES: usize = 256 << 10;
 const PACKET_BYTES: usize = 64;
 /// Maximum number of slices in one vectored write.
 const SLICES_MAX: usize = 64;
-/// Maximum capacity of an empty queue, in elements. A larger queue is shrunk once it is empty.
+/// When the send queue becomes empty, its capacity is shrunk to this many elements.
 const PIECES_KEPT: usize = 64;
 
 /// A connection between a leader and a learner, as seen by the node thread. The connection belongs to a task, but the
@@ -84,7 +84,8 @@ struct Queue {
     bytes: usize,
     packets: Outgoing,
     is_over: bool,
-    /// Whether the node thread has announced that it is about to queue more packets and flush them.
+    /// Whether the node thread is about to queue and flush more packets. Until then, the queue does not count as
+    /// drained.
     awaits_flush: bool,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
@@ -139,7 +140,8 @@ pub(crate) struct TreeSource {
     pub(crate) generation: u64,
 }
 
-/// Counts received bytes as unhandled until this value is dropped. Drop it once the node has handled the bytes.
+/// Guard for a batch of messages that were received but not yet handled. Reading from the connection pauses while too
+/// many bytes are in this state. Drop the guard once the messages have been handled.
 pub(crate) struct Unhandled {
     link: Arc<Link>,
     bytes: usize,
@@ -147,7 +149,7 @@ pub(crate) struct Unhandled {
 }
 
 impl Unhandled {
-    /// Returns the server id of the learner that sent the unhandled bytes.
+    /// Returns the server id of the learner that sent this batch of messages.
     pub(crate) fn sid(&self) -> Option<i64> {
         self.link.sid()
     }
@@ -274,7 +276,8 @@ impl Link {
         self.sid.get().map(|sid| sid.0)
     }
 
-    /// Records that the learner's synchronization has been logged. Only the first call returns `true`.
+    /// Returns `true` on the first call only. The caller uses this to log just one message when the learner finishes
+    /// synchronizing.
     pub(crate) fn mark_reported(&self) -> bool {
         !self.is_reported.swap(true, Ordering::Relaxed)
     }
@@ -419,8 +422,8 @@ impl Link {
         let mut queue = self.queue.lock();
         queue.is_over = true;
         queue.front = Parts::default();
-        // Keep any queued tree snapshots. Each holds a point-in-time view of the tree, which only the connection's task
-        // can release.
+        // Leave any tree snapshots in the queue. Releasing a snapshot requires access to the tree, which this method
+        // does not have. The connection's task releases them in `give_up`.
         queue.pieces.retain(|piece| matches!(piece, Piece::Tree(_)));
         queue.bytes = 0;
         queue.packets.clear();
@@ -439,8 +442,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until the connection must be closed even if some data is still unsent. That is [`CLOSING_MAX`] after a
-    /// call to [`Link::close`]. On a TLS connection, a call to `abandon` also ends the wait immediately.
+    /// Waits until it is time to drop the connection, even with data still unsent. The wait ends [`CLOSING_MAX`] after
+    /// a call to [`Link::close`]. On a TLS connection, it also ends as soon as `abandon` is called.
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;
@@ -467,7 +470,8 @@ impl Link {
         self.has_moved.swap(false, Ordering::Relaxed)
     }
 
-    /// Counts the received bytes as unhandled until the returned value is dropped.
+    /// Adds `bytes` to this connection's backlog of received messages. Drop the returned guard once the messages have
+    /// been handled. Reading from the connection pauses while the backlog is too large.
     pub(crate) fn received(self: &Arc<Self>, bytes: usize) -> Unhandled {
         self.unhandled.fetch_add(bytes, Ordering::AcqRel);
         Unhandled {
@@ -613,7 +617,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// Returns a link, the socket its task will use, and the remote server's socket.
+    /// Opens a loopback connection. Returns three values: the `Link`, the local socket for the link's task, and the
+    /// remote socket.
     pub(crate) async fn link() -> (Arc<Link>, Transport, TcpStream) {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -711,8 +716,8 @@ pub(crate) mod tests {
         server.stop();
     }
 
-    /// The node learns of a closed connection only after the connection's task has ended, so the node may still queue a
-    /// tree on a link that no longer has a task.
+    /// The node thread learns that a connection has closed only after the connection's task has ended. In the meantime,
+    /// it may still queue a tree snapshot on that connection. The snapshot must be released anyway.
     #[tokio::test]
     async fn capture_of_a_tree_ends_if_the_connection_has_ended_before() {
         let dir = tempfile::tempdir().unwrap();

@@ -8,14 +8,15 @@ use zebu_proto::Zxid;
 
 use crate::stats::LearnerQueue;
 
-/// Wait time is sampled once every this many packets. Source: `LearnerHandler.markerPacketInterval`.
+/// Sampling interval for the time that packets wait in the send queue, in packets. Source:
+/// `LearnerHandler.markerPacketInterval`.
 const MARK_INTERVAL: u64 = 1000;
-/// Maximum capacity of [`Outgoing::writing`] while nothing is being written.
+/// When [`Outgoing::writing`] becomes empty, its capacity is shrunk to this many elements.
 const PORTIONS_KEPT: usize = 64;
 /// Value of [`Traffic::last_zxid`] before the first packet with a zxid.
 const NO_ZXID: i64 = -1;
 
-/// Consecutive packets in a queue.
+/// A summary of consecutive packets in a queue: their number and their last zxid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Packets {
     count: u32,
@@ -28,13 +29,14 @@ impl Packets {
         Self { count: 1, last: zxid.0 }
     }
 
-    /// Describes an encoded packet, which begins with its type and its zxid.
+    /// Returns the summary of a single encoded packet. The zxid is read from the packet's header, where it follows the
+    /// four-byte type.
     pub(crate) fn encoded(packet: &[u8]) -> Self {
         let zxid = packet.get(4..).and_then(<[u8]>::first_chunk);
         Self::one(Zxid(zxid.map_or(0, |zxid| i64::from_be_bytes(*zxid))))
     }
 
-    /// Appends the packets in `next`, which follow these in the queue.
+    /// Extends this summary to cover `next`, the following packets in the queue.
     pub(crate) const fn extend(&mut self, next: Self) {
         self.count = self.count.saturating_add(next.count);
         if next.last > 0 {

@@ -88,8 +88,8 @@ fn memory_max() -> Option<u64> {
             _ => return Vec::new(),
         };
         let group = Path::new(fields.next().unwrap_or("/"));
-        // The limits of all parent groups apply too. In a container, the limit of the process's own group may be found
-        // at the root of the hierarchy.
+        // Check the process's cgroup and all of its ancestors, because their limits apply too. Inside a container, the
+        // process's own cgroup may be mounted as the root of the hierarchy.
         group
             .ancestors()
             .filter_map(|group| limit(&Path::new(folder).join(group.strip_prefix("/").ok()?).join(file)))

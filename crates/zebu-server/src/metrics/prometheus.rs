@@ -1,7 +1,8 @@
 //! The Prometheus metrics page.
 //!
 //! Names, types and labels match Java ZooKeeper 3.9, which always uses the Prometheus text format. In release 3.10,
-//! counter names end in `_total`. OpenMetrics requires this suffix, so it is available only with the 3.10 names.
+//! counter names end in `_total`. The OpenMetrics format requires that suffix, so zebu offers OpenMetrics only with the
+//! 3.10 names.
 //!
 //! Source: `PrometheusMetricsProvider`, releases 3.9 and 3.10.
 

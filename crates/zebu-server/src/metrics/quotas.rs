@@ -18,8 +18,8 @@ const NODES_MAX: usize = 20_000;
 /// Maximum number of top-level nodes to report.
 const NAMES_MAX: usize = 100;
 
-/// Total limits and usage of all quotas under one top-level node. A quota without a limit counts as −1, as in Java
-/// ZooKeeper.
+/// The sums of the limits and usage of all quotas under one top-level node. An unset limit is stored as −1, and that −1
+/// is added to the sum, as in Java ZooKeeper.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Quota {
     pub(super) count_limit: i64,

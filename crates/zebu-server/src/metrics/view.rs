@@ -157,8 +157,8 @@ impl Histogram {
         Self::new(distribution, 4, 24, 1e6)
     }
 
-    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`. The bounds are divided
-    /// by `per_second` to convert them to seconds.
+    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`, in the unit of
+    /// `distribution`. `per_second` converts that unit to seconds: for example, it is 1000 for milliseconds.
     fn new(distribution: &Distribution, first: u32, last: u32, per_second: f64) -> Self {
         let counts = distribution.below_powers(first, last);
         let reading = distribution.read();

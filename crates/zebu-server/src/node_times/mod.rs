@@ -15,7 +15,7 @@ use crate::stats::{Distribution, Run, ServerStats};
 
 mod txns;
 
-/// Learner acknowledgement latency is sampled once every this many transactions. Source: `leader.ackLoggingFrequency`.
+/// Sampling interval for learners' acknowledgement latency, in transactions. Source: `leader.ackLoggingFrequency`.
 const ACK_INTERVAL: u64 = 1000;
 /// Maximum number of learners whose acknowledgements are measured.
 const LEARNERS_MAX: usize = 64;
@@ -28,9 +28,9 @@ struct Marked {
     acknowledged: Vec<i64>,
 }
 
-/// Measures how long requests and transactions wait. To avoid reading the clock for each one, it uses the time at which
-/// the node thread began its current batch of events. The measurements are published to [`ServerStats`] at most once
-/// per millisecond.
+/// Measures how long requests and transactions wait. Reading the clock for every request would be costly, so the start
+/// time of the node thread's current batch of events serves as the current time. The measurements are published to
+/// [`ServerStats`] at most once per millisecond.
 pub(crate) struct NodeTimes {
     /// Start time of the current step.
     began: Now,
@@ -40,7 +40,7 @@ pub(crate) struct NodeTimes {
     marked: Option<Marked>,
     /// Whether this server is a learner that is synchronized with its leader.
     is_learner: bool,
-    /// When this learner started connecting to the leader. `None` once it is synchronized.
+    /// The time at which this learner started connecting to the leader. `None` once the learner is synchronized.
     connecting_since: Option<Millis>,
     queue: Run,
     taken: Run,
@@ -208,8 +208,9 @@ impl NodeTimes {
         }
     }
 
-    /// Records that a batch of transactions is about to be written to the log. A standalone server also starts timing
-    /// the transactions here, because it has only just created them.
+    /// Records that a batch of transactions is about to be written to the log. On a standalone server, this is also
+    /// where tracking of the transactions starts. In an ensemble, it starts earlier, when they are proposed or
+    /// received.
     pub(crate) fn log_begins(&mut self, stats: &ServerStats, batch: &LogBatch, is_distributed: bool) {
         if !is_distributed {
             self.txns.add(batch.records(), None, |_| {});

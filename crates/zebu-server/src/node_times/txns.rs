@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use zebu_proto::{WallMillis, Zxid};
 
-/// Maximum length of the in-flight transaction queue. When it is full, the oldest transactions go unmeasured. Usually,
-/// one entry is added per millisecond.
+/// Maximum number of tracked portions, which are groups of consecutive transactions. Usually, one portion is added per
+/// millisecond. At this limit, the oldest portions are dropped and go unmeasured.
 const PORTIONS_MAX: usize = 4096;
 /// Only one in this many transactions has its timestamp decoded, because decoding all of them has a measurable cost.
 /// The transactions in between are assumed to have the same timestamp.
@@ -26,14 +26,15 @@ pub(super) enum Stage {
     Applied,
 }
 
-/// Consecutive transactions that were prepared at about the same time, and arrived on this server together.
+/// A group of consecutive transactions that are timed as one unit. The transactions were prepared at about the same
+/// time, and reached this server together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Portion {
     last: Zxid,
     pub(super) count: u64,
     /// When the transactions were prepared, according to the preparing server's clock.
     pub(super) prepared: WallMillis,
-    /// When this server prepared or received the transactions, according to its own clock.
+    /// The time at which this server prepared or received the transactions, according to its own clock.
     pub(super) arrived: WallMillis,
 }
 
@@ -41,17 +42,17 @@ pub(super) struct Portion {
 #[derive(Default)]
 pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
-    /// Number of transaction groups that have been removed from the front of the `portions` queue.
+    /// Total number of entries removed from the front of `portions` so far.
     removed: usize,
-    /// For each processing stage, the number of transaction groups that have reached it. This includes groups that have
-    /// since been removed from `portions`.
+    /// For each processing stage, the total number of `portions` entries that have reached it, including entries that
+    /// have since been removed.
     reached: [usize; 4],
 }
 
 impl TxnsInFlight {
-    /// Starts tracking `txns`, which must follow the transactions already tracked. Groups them by timestamp, and calls
-    /// `measure` for each new group ([`Portion`]). `arrived` is when they were received from the leader, or `None` if
-    /// this server created them.
+    /// Starts tracking `txns`, which must follow the transactions already tracked. Transactions with about the same
+    /// timestamp form one [`Portion`], and `measure` is called once for each new portion. `arrived` is the time at
+    /// which the transactions were received from the leader. Pass `None` if this server created them.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,

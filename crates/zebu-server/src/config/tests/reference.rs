@@ -81,7 +81,8 @@ fn default_of(key: &Key, defaults: &Config) -> String {
             && try_load(&line, &SystemProperties::default()).is_ok_and(|loaded| {
                 let file = defaults.file.clone();
                 let config = Config { file, ..loaded.config };
-                // A value that the server corrects or ignores cannot be the default.
+                // An invalid value can also produce the default configuration, because the server replaces it. The
+                // notice then says "using ...". Do not document such a value as the default.
                 config == *defaults && !loaded.notices.iter().any(|notice| notice.contains("using"))
             })
     };

@@ -17,7 +17,7 @@ pub(super) fn read(text: &str) -> Result<(Config, Vec<String>), String> {
     Ok((draft.config, notices.collect()))
 }
 
-/// Configuration file lines, each paired with the change it should make to the default configuration.
+/// Configuration file lines, paired with the change they should make to the default configuration.
 type Change = (&'static str, fn(&mut Config));
 type TlsChange = (&'static str, fn(&mut TlsSettings));
 

@@ -344,8 +344,8 @@ fn every_line_changes_only_its_own_field() {
         expected.file.clone_from(&loaded.config.file);
         change(&mut expected);
         assert_eq!(loaded.config, expected, "{line}");
-        // The line may cause a notice in only two cases: it sets `clientPort` or `dataDir`, which the test file already
-        // sets, or its key is ignored by zebu or by Java.
+        // Most settings must load without a notice. One notice is allowed for `clientPort` and `dataDir`, because the
+        // test file then sets them twice. One is also allowed for a key that zebu or Java ignores in `zoo.cfg`.
         let key = key_of(line);
         let is_used = table::by_key(key)
             .is_some_and(|row| matches!(row.meaning, Meaning::Used(_)) && row.property != table::PropertyName::Bare);

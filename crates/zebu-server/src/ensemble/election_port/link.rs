@@ -14,7 +14,7 @@ use crate::links::transport::Transport;
 
 /// Maximum number of bytes per read. Most frames contain only a few hundred bytes.
 const READ_BYTES: usize = 4 << 10;
-/// Maximum capacity of an empty buffer. Larger buffers are freed.
+/// When the receive buffer becomes empty, it is freed if its capacity exceeds this many bytes.
 const KEPT_BYTES: usize = 64 << 10;
 
 /// A connection on which the initial message has already been sent or received.

@@ -119,8 +119,8 @@ enum Refusal {
 }
 
 impl Refusal {
-    /// Returns what kind of program opened the refused connection. `received` contains the bytes that could not be
-    /// decoded.
+    /// Guesses who opened the refused connection: for example, a port probe, an HTTP client or a server. `received`
+    /// contains the bytes that could not be decoded.
     fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
             // Do not log a connection that breaks during authentication; treat it like a port probe. The other server

@@ -8,7 +8,8 @@ use super::link::Link;
 
 /// What to do with an incoming connection once the other server has sent its server id (sid).
 pub(super) enum Arrival {
-    /// The other server has the larger sid, so its connection is kept.
+    /// Keep the incoming connection. Of any two servers, the one with the larger sid must open the connection, and here
+    /// that is the other server.
     Connection(Box<Link>),
     /// The other server has the lower server id, so this server closes the connection and opens its own. It first tries
     /// any addresses that the other server sent.

@@ -143,9 +143,9 @@ impl ElectionPort {
         }
     }
 
-    /// Moves the election port to new addresses. The port switches as soon as one of them has been bound or is found to
-    /// be in use. It then stops listening on the old addresses, and announces the new ones on later connections. It
-    /// keeps trying to bind any new address that failed.
+    /// Moves the election port to new addresses, in the background. Once a new address is bound, this server closes the
+    /// old addresses and announces the new ones on later connections. It also does so if a new address is in use, so
+    /// that two servers can swap addresses. Addresses that cannot be bound are retried.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.
@@ -260,8 +260,8 @@ impl Inner {
         }
     }
 
-    /// Binds the new addresses. Closes the old ones as soon as a new address is bound or turns out to be in use.
-    /// Returns an error for each new address that could not be bound yet.
+    /// Makes one attempt to move the election port: binds the new addresses, then closes the old ones if appropriate.
+    /// Returns the errors for the new addresses that could not be bound yet.
     fn move_own(
         self: &Arc<Self>,
         addresses: &[HostPort],
@@ -279,9 +279,9 @@ impl Inner {
         }
         let wanted: Vec<&SocketAddr> = found.iter().flat_map(|(_, found)| found).flatten().collect();
         let is_wanted = |open: &Open| wanted.iter().any(|wanted| listening::covers(&open.address, wanted));
-        // Keep the old addresses open until a new one is bound, so that other servers can always connect. The exception
-        // is a new address that is in use: the server holding it may be waiting for one of our old addresses. Java
-        // ZooKeeper always closes the old addresses first.
+        // Keep the old addresses open until a new one is bound, so that other servers can always connect. But close
+        // them right away if a new address is in use. Two servers may be swapping addresses, and each would otherwise
+        // wait forever for the other. Java ZooKeeper always closes the old addresses first.
         let is_in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
         if own.open.iter().any(is_wanted) || opened.failures.iter().any(is_in_use) {
             own.open.retain(is_wanted);

@@ -27,7 +27,8 @@ pub(super) const STRANGERS_MAX: usize = 32;
 /// reading from that peer.
 pub(super) const UNHANDLED_MAX: usize = 8;
 /// Number of consecutive malformed messages after which the connection is closed. Java ZooKeeper tolerates any number.
-/// A lower limit would not help, because the peer sends the same message again on the next connection.
+/// Closing the connection at the first malformed message would be pointless, because the peer resends that message when
+/// it reconnects.
 const MALFORMED_MAX: u32 = 8;
 /// Minimum time between connection attempts, even if an event such as a new vote calls for an immediate attempt.
 const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -96,10 +97,11 @@ pub(super) struct PeerTask {
     dialled_at: Option<Instant>,
     /// When the next connection attempt is due. An event such as a new vote may trigger it sooner.
     retry_at: Instant,
-    /// Number of consecutive failed connections. A connection that was closed too soon also counts as failed: see
-    /// [`WORTHWHILE`].
+    /// Number of consecutive failed connection attempts. An attempt also counts as failed if the connection closes
+    /// within a second ([`WORTHWHILE`]) without delivering an election message.
     failures: u32,
-    /// When the peer became unreachable; `None` once the warning has been logged.
+    /// When the last working connection to the peer ended, or when this task started. A long absence causes one warning
+    /// in the log, and this field is then set to `None`.
     away_since: Option<Instant>,
 }
 
@@ -241,7 +243,8 @@ impl PeerTask {
         };
         let greeted = match connected {
             Ok(dialled) => {
-                // The peer accepted our connection, so it is running. Give it time to open its own connection first.
+                // The peer is running, so it may be about to connect to us. Wait briefly before sending our initial
+                // message, because that message would make the peer drop its own new connection.
                 if let Some(until) = self.is_calling_back_until.take() {
                     tokio::select! {
                         biased;
@@ -298,8 +301,8 @@ impl PeerTask {
         let written = tokio::time::timeout(port.connect_timeout(), writing).await;
         let written = written.map_err(|_| "it does not take the initial message".to_owned())?;
         written.map_err(|error| format!("{address}: {error}"))?;
-        // Check the peer's identity against the host name in the configuration. The name in `place` cannot be trusted,
-        // because the peer itself may have supplied it.
+        // Authenticate the peer against its configured host name, if it has one. Avoid the host name that we connected
+        // to: it may come from the peer's own initial message, so it cannot be trusted.
         let configured = port.configured_addresses(self.sid);
         let host = &configured.first().unwrap_or(&place).host;
         let mut received = Vec::new();

@@ -122,7 +122,7 @@ impl Inner {
         self.peers.lock().addresses.get(&sid).cloned().unwrap_or_default()
     }
 
-    /// Returns the host names and IP addresses of all members.
+    /// Returns the host names and IP addresses of the other members.
     pub(super) fn hosts(&self) -> Vec<String> {
         let peers = self.peers.lock();
         let addresses = peers.addresses.values().flatten();

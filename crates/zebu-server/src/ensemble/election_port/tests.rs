@@ -413,7 +413,7 @@ async fn a_lower_server_that_calls_is_called_back() {
     let mut server = plan.start(2);
     let introduction = greeting(2, &server.address.to_string());
 
-    // The port connects to the address in the initial message, not to the configured address.
+    // The server connects back to the address in the peer's initial message, not to the configured address.
     let elsewhere = TcpListener::bind((own_ip(), 0)).unwrap();
     let address = elsewhere.local_addr().unwrap().to_string();
     is_closed(plan.call(&server, 1, &address).await).await;
@@ -425,8 +425,9 @@ async fn a_lower_server_that_calls_is_called_back() {
     server.port.send(Sid(1), frame(4));
     reads(&mut socket, &frame(4)).await;
 
-    // The peer connects again, which makes the server close the existing connection and connect back. This time the
-    // peer announces the unusable address `0.0.0.0`, so the server uses the configured address.
+    // The peer connects again. It has the lower sid, so the server treats this as a request for a fresh connection: the
+    // server closes both connections and connects back. This time the peer announces the unusable address `0.0.0.0`, so
+    // the server uses the configured address.
     is_closed(plan.call(&server, 1, "0.0.0.0:1").await).await;
     is_closed(socket).await;
     let (_listener, mut socket) = accept(listener).await;
@@ -625,7 +626,7 @@ async fn a_stranger_is_heard_and_answered_while_it_is_there() {
     nameless.write_all(&frame(6)).await.unwrap();
     assert_eq!(server.round_from(-1).await, 6);
 
-    // The port forgets a non-member that it cannot connect to.
+    // The server gives up on a non-member that it cannot connect back to.
     is_closed(plan.call(&server, -6, "0.0.0.0:1").await).await;
     let refusing = TcpListener::bind((own_ip(), 0)).unwrap();
     let nowhere = refusing.local_addr().unwrap().to_string();
@@ -645,8 +646,8 @@ async fn strangers_are_only_so_many() {
         server.becomes(true, sid).await;
     }
     is_closed(plan.call(&server, 99, "127.0.0.1:1").await).await;
-    // The connection limit applies only to servers outside the ensemble, so a member can still connect. Another outside
-    // server can connect only after one of the others has disconnected.
+    // The server has now reached its limit on connections from non-members. A member can still connect. Another
+    // non-member can connect only after a connected non-member has disconnected.
     let mut member = plan.call(&server, 2, "127.0.0.1:1").await;
     member.write_all(&frame(1)).await.unwrap();
     assert_eq!(server.round_from(2).await, 1);

@@ -78,7 +78,8 @@ pub(super) enum Number {
     Decimal(f64),
 }
 
-/// How to read a metric from the server's state. Labels are top-level node names or server ids.
+/// A metric's type, with the function that reads its value. The variants ending in `By` return one value per label. A
+/// label is the name of a top-level node, or a server id.
 pub(super) enum Source {
     /// The current state; `None` if it is unknown.
     Gauge(fn(&View<'_>) -> Option<Number>),
