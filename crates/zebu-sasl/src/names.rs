@@ -92,7 +92,7 @@ impl NameRules {
         self
     }
 
-    /// Returns the id of a client with this name.
+    /// Converts a client's authenticated name into the id that identifies the client in ACLs.
     ///
     /// # Errors
     ///

@@ -206,7 +206,8 @@ pub(crate) fn check(keys: &Keys, offer: &Offer, token: &[u8]) -> Result<(String,
     Ok((user.name.clone(), reply.into_bytes()))
 }
 
-/// Returns the messages that the client has signed, and the client's proof.
+/// Parses the client's final message. Returns the transcript of the exchange (`AuthMessage` in RFC 5802) and the
+/// client's proof that it knows the password. The client computes the proof over this transcript.
 fn signed_and_proof(offer: &Offer, token: &[u8]) -> Result<(String, Hash), SaslError> {
     let message = text(token)?;
     let (rest, proof) = message

@@ -27,8 +27,8 @@ struct Inner {
     service: Service,
     /// Users and their passwords. `None` if no entry in the JAAS section defines users.
     users: Option<Users>,
-    /// SCRAM-SHA-256 keys for users who have a password. `None` if there are no such users. Also `None` for
-    /// server-to-server connections, because Java servers do not support SCRAM.
+    /// SCRAM-SHA-256 keys for the users in `users`. `None` if `users` is `None`. Also `None` for server-to-server
+    /// connections, because Java servers do not support SCRAM.
     keys: Option<Arc<scram::Keys>>,
     /// The Kerberos service that clients authenticate to. `None` if the section has no Kerberos entry.
     acceptor: Option<Arc<Acceptor>>,

@@ -183,7 +183,8 @@ pub(crate) fn note(runtime: &mut tokio::runtime::Builder, activity: Activity) ->
         .on_thread_unpark(move || begin(activity))
 }
 
-/// Returns the activities of all threads, sorted by thread id, or `None` if the table stays locked.
+/// Returns the activities of all threads, sorted by thread id. Returns `None` if the lock on the thread list cannot be
+/// acquired within `LOCK_TIMEOUT`.
 pub(crate) fn all() -> Option<Vec<Busy>> {
     let threads: Vec<Arc<Slot>> = THREADS
         .try_lock_for(LOCK_TIMEOUT)?

@@ -94,13 +94,13 @@ impl Drop for Place {
     }
 }
 
-/// The kinds of peer that connect to this server, most important first. Some file descriptors are reserved for other
-/// servers and some for HTTP clients. A less important kind of peer cannot use those descriptors.
+/// The kinds of peer that connect to this server, in order of priority. As file descriptors run out, the server refuses
+/// ZooKeeper clients first, then HTTP clients, and other servers last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum User {
     /// Another ensemble member. Without connections between its members, the ensemble cannot have a leader.
     Server,
-    /// An HTTP client, for example a health probe that decides whether this server is restarted.
+    /// An HTTP client, such as a health probe. Refusing a probe could get this server restarted.
     Http,
     /// A ZooKeeper client.
     Client,

@@ -29,8 +29,8 @@ use crate::{handshake, words};
 /// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
 /// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Minimum size of a socket read, in bytes. Reads are only this small while buffered requests use a lot of memory. The
-/// size is still enough for a small TLS record.
+/// Smallest buffer size for a socket read, in bytes. The server reduces its reads to this size when buffered requests
+/// use a lot of memory. A small TLS record still fits.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
@@ -53,7 +53,7 @@ pub(crate) struct Client {
     conn: Arc<Conn>,
     incoming: Incoming,
     read_half: OwnedReadHalf,
-    /// Counts this connection toward the connection limits. `None` after the connection has been released.
+    /// A guard that keeps this connection counted toward the connection limits. Set to `None` when the connection ends.
     place: Option<Place>,
 }
 
@@ -69,7 +69,7 @@ struct Incoming {
     kept: Vec<u8>,
     /// Number of bytes in `kept` that are currently counted toward the memory limits.
     reported_kept: usize,
-    /// Memory reservation for receiving the first message in the `kept` buffer. `None` if the message is small, or if
+    /// The memory reservation for the large request that is currently arriving. `None` if the request is small, or if
     /// only a small part of it has arrived.
     room: Option<Box<Room>>,
     /// Whether the last read was so large that more data may be waiting. If so, other connections should be served
@@ -356,7 +356,7 @@ impl Incoming {
         }
     }
 
-    /// Handles bytes that were received earlier but had to wait.
+    /// Resumes processing the bytes in the input buffer.
     fn resume(&mut self) -> Flow {
         self.conn.is_paused.store(false, Ordering::Release);
         self.conn.is_choked.store(false, Ordering::Release);

@@ -157,7 +157,8 @@ mod tests {
     use super::*;
     use crate::stalled_tests::support::{Client, Handshake, connect, word};
 
-    /// If health checks failed while a large tree was loading, the server would be stuck in a restart loop.
+    /// A standalone server must answer health checks while it loads its data. Otherwise, a server with a large tree
+    /// could be restarted again and again before it finishes loading.
     #[test]
     fn words_are_answered_while_a_server_without_an_ensemble_loads_its_data() {
         let dir = tempfile::tempdir().unwrap();

@@ -23,7 +23,7 @@ pub(super) struct Tokens<'a> {
     peeked: Option<(Token, usize)>,
     /// The line of the last token returned.
     line: usize,
-    /// Line of the last unclosed quotation mark.
+    /// Line number of the most recent string that had no closing quotation mark.
     open_quote: Option<usize>,
 }
 
@@ -38,12 +38,12 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Returns the line of the last token returned.
+    /// Returns the line number of the token that was consumed last.
     pub(super) const fn line(&self) -> usize {
         self.line
     }
 
-    /// Returns the line of the last unclosed quotation mark.
+    /// Returns the line number of the most recent string that had no closing quotation mark, if there was one.
     pub(super) const fn open_quote(&self) -> Option<usize> {
         self.open_quote
     }

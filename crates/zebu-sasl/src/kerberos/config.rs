@@ -165,7 +165,8 @@ impl Krb5Conf {
             path: path.to_owned(),
             problem: format!("line {}: {problem}", number + 1),
         };
-        // The current section's name, followed by the names of all enclosing blocks.
+        // The parser's position in the file: the section name, then the names of the open `{` blocks, outermost first.
+        // For example, `["realms", "EXAMPLE.COM"]`.
         let mut place: Vec<String> = Vec::new();
         for (number, line) in text.lines().enumerate() {
             let line = line.trim();
@@ -196,8 +197,8 @@ impl Krb5Conf {
                 place = vec![section.trim().to_ascii_lowercase()];
                 continue;
             }
-            // An asterisk after a brace or a name prevents later files from overriding the value. Ignore the asterisk,
-            // because this parser never lets later files override a value anyway.
+            // An asterisk after a brace or a name marks the value as final, so that later files cannot change it. This
+            // parser ignores the asterisk.
             if line.trim_end_matches('*') == "}" {
                 if place.len() < 2 {
                     return Err(invalid(number, "a } without {"));
@@ -224,8 +225,9 @@ impl Krb5Conf {
         Ok(())
     }
 
-    /// Stores one setting. If a setting is repeated, the first value wins, as in MIT's library. Returns `None` if the
-    /// value is invalid.
+    /// Stores one setting. Returns `None` if the value is invalid. A setting may be repeated. For `default_realm` and
+    /// `[domain_realm]` entries, the first value wins, as in MIT's library. For `clockskew` and `dns_lookup_kdc`, the
+    /// last value wins. Each `kdc` line adds a KDC.
     fn set(&mut self, place: &[&str], name: &str, value: &str) -> Option<()> {
         match (place, name) {
             (["libdefaults"], "default_realm") => {

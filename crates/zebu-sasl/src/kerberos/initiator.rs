@@ -215,7 +215,7 @@ impl Login {
     }
 
     /// Gets a new ticket-granting ticket, and new tickets for all services in use, so that no connection has to wait
-    /// for the KDC. Returns `false` if this fails.
+    /// for the KDC. Returns `false` if the ticket-granting ticket could not be renewed.
     fn renew(&self) -> bool {
         let old = self.tickets().granting.clone();
         let new = match first_ticket(&self.config, &self.source, self.keytab.as_ref()) {

@@ -12,7 +12,7 @@ use super::srv;
 const PORT: u16 = 88;
 
 /// Largest request that is tried over UDP first. Most networks carry datagrams of this size without fragmentation.
-/// Larger requests go straight to TCP.
+/// Larger requests are tried over TCP first.
 const MAX_DATAGRAM: usize = 1400;
 
 /// Maximum size of a reply. Even replies that list a user's groups stay below this limit.

@@ -255,7 +255,8 @@ impl Key {
             .is_ok()
     }
 
-    /// Derives the key for one purpose: RFC 3961, section 5.1, and RFC 8009, sections 3 and 5.
+    /// Derives a checksum, encryption or integrity key from this key, depending on `purpose`. Source: RFC 3961, section
+    /// 5.1, and RFC 8009, sections 3 and 5.
     fn derive(&self, usage: u32, purpose: Purpose) -> Vec<u8> {
         let mut label = [0; 5];
         label[..4].copy_from_slice(&usage.to_be_bytes());

@@ -58,7 +58,8 @@ impl Principal {
         self.parts.first().is_some_and(|name| name == "krbtgt")
     }
 
-    /// Returns the ticket-granting service that clients in realm `home` use to request tickets from `realm`'s KDC.
+    /// Returns the principal `krbtgt/<realm>@<home>`. A ticket for this principal is issued by the KDC of `home`, and
+    /// lets a client request tickets from the KDC of `realm`.
     pub(crate) fn ticket_granting(realm: &str, home: &str) -> Self {
         Self {
             parts: vec!["krbtgt".to_owned(), realm.to_owned()],

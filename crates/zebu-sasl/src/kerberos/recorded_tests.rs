@@ -135,8 +135,8 @@ fn changed_token_never_gives_another_name() {
             }
         }
     }
-    // A flipped bit may go undetected only in unsigned fields: version numbers, options, and the names outside the
-    // ticket's encrypted part.
+    // A few fields are not covered by any checksum, so a flipped bit there may go undetected. These are the version
+    // numbers, the options, and the names outside the ticket's encrypted part.
     assert!(passed < 60 * 8, "{passed} changes passed");
 }
 

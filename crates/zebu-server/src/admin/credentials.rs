@@ -84,8 +84,8 @@ fn checks_like_client_port(servers: &TlsSettings, clients: &TlsSettings) -> bool
         && (!clients.ocsp || servers.ocsp)
 }
 
-/// Returns whether a caller may take and restore snapshots. The caller must be a superuser, or be explicitly granted
-/// all permissions in the ACL of `/`.
+/// Returns whether a caller may take snapshots, restore snapshots and shed connections. The caller must be a superuser,
+/// or be explicitly granted all permissions in the ACL of `/`.
 ///
 /// Java ZooKeeper also counts permissions granted to `world:anyone`. Since that is the default ACL, anyone who can
 /// reach a Java server's admin port can replace all its data.

@@ -1,6 +1,7 @@
 //! Answers the liveness, startup and readiness probes.
 //!
-//! A probe never waits for a lock or another thread, so it gets a correct answer even if the server is stuck.
+//! A probe never waits for another thread to do any work, so it gets a correct answer even if the server is stuck. The
+//! only lock that a probe takes has a short timeout.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -332,8 +332,8 @@ mod tests {
         assert_eq!(without_secrets(text), shown);
     }
 
-    /// Checks that a failed TLS handshake is logged by looking it up in the server's record of errors that it has
-    /// already logged.
+    /// A failed TLS handshake must be logged with its cause. The server remembers the errors that it has logged, in
+    /// order to suppress repeats. The test inspects that record instead of the log output.
     #[test]
     fn failed_handshake_is_logged_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,8 +1,8 @@
 //! Formats audit log lines.
 //!
 //! The format matches Java ZooKeeper's, so existing parsers can read it: time and level, then tab-separated `key=value`
-//! fields in a fixed order. The one difference is that control characters and line breaks in values are escaped.
-//! Otherwise, a client could use them to forge fields or lines.
+//! fields in a fixed order. Unlike Java ZooKeeper, zebu escapes control characters and line breaks in values, so that a
+//! client cannot forge fields or lines.
 //!
 //! Source: `AuditEvent`, `AuditHelper`, `AuthUtil.getUsers`, `ZKUtil.aclToString`, and the appender `RFAAUDIT` in
 //! `conf/logback.xml`.
@@ -40,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The name of the client's last successful operation. Clients often repeat an operation, so `success` caches the
-    /// part of its log line that starts at the log level and ends before the node's path.
+    /// The name of the client's last successful operation, such as `setData`. Clients often repeat an operation, so the
+    /// next field caches the log text for this operation.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -158,8 +158,8 @@ impl Client {
         }
     }
 
-    /// Returns the part of a successful operation's log line that starts at the log level and ends before the node's
-    /// path. The result is cached.
+    /// Returns the text between the timestamp and the znode path in the log line for a successful operation. The text
+    /// is cached for as long as the client repeats the same operation.
     fn success(&mut self, operation: &'static str) -> &[u8] {
         if self.operation != operation {
             self.operation = operation;
@@ -266,9 +266,9 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
 fn is_printable_ascii(value: &[u8]) -> bool {
     const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // Test eight bytes at once. A byte's high bit is set in `word` if the byte is non-ASCII, after adding 1 if it is
-    // 0x7f, and after subtracting 0x20 if it is below 0x20. Printable bytes never cause a carry or borrow into the next
-    // byte, so there are no false positives.
+    // Each of the three terms below sets the high bit of one kind of unprintable byte. In `word` itself, non-ASCII
+    // bytes have that bit set. Adding 1 sets the bit for 0x7f. Subtracting 0x20 sets the bit for bytes below 0x20.
+    // Printable bytes never carry or borrow into the next byte, so there are no false positives.
     let wrong_bits = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         word | word.wrapping_add(ONES) | word.wrapping_sub(ONES * u64::from(b' '))

@@ -25,10 +25,9 @@ struct Waiting {
     is_over: bool,
 }
 
-/// The state of the queue at the time `take` removed all lines from it.
+/// The result of `LineQueue::take`: how many lines were dropped, and whether the queue is closed.
 pub(super) struct Taken {
-    /// Number of lines that were dropped because the queue was full. The dropped lines are newer than the lines that
-    /// `take` returned.
+    /// Number of lines that were dropped because the queue was full, counted since the queue was last emptied.
     pub(super) lost: u64,
     /// Whether the queue is closed, meaning that no more lines will arrive.
     pub(super) is_last: bool,

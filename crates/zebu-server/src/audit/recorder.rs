@@ -1,8 +1,9 @@
 //! Determines which client requested each transaction, and writes the audit log lines.
 //!
-//! A transaction does not contain the client's identities, and a refused transaction also lacks the path. The recorder
-//! therefore keeps both for each write request until the server applies the transaction with the same session and xid.
-//! This works even if the client has disconnected in the meantime.
+//! An audit line needs information that the transaction lacks. No transaction contains the client's identities, and the
+//! transaction for a refused request contains no path. The recorder therefore saves the identities and the path of each
+//! write request. When the server applies a transaction, the recorder finds the saved request by session and xid. This
+//! works even if the client has disconnected in the meantime.
 
 use std::collections::HashMap;
 
@@ -15,8 +16,8 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// How long the recorder keeps a session's state after the session's last write, in milliseconds. Dropping the state
-/// also frees requests that never became transactions because their connection closed first.
+/// How long a session must go without a write before the recorder drops the session's state, in milliseconds. This also
+/// cleans up after closed connections, whose last requests may never become transactions.
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If the recorder is tracking more sessions than this, it drops a session's state as soon as the session has no
 /// requests in flight.
@@ -295,7 +296,7 @@ mod tests {
         Txn::Delete { path: path.into() }
     }
 
-    /// Applies an error transaction, which records that the request with this `xid` was refused.
+    /// Simulates the server refusing request `xid`, by adding an error transaction to the journal.
     fn refuse(bench: &mut Bench, xid: i32) {
         let err = ErrorCode::NoNode.code();
         apply_as(bench, xid, OpCode::Error, Txn::Error { err }, &Outcome::Error(err));
@@ -469,7 +470,8 @@ mod tests {
         apply(&mut bench, 0, deleted("/a"));
         apply_as(&mut bench, 2, OpCode::SetAcl, deleted("/a"), &Outcome::Done);
         assert!(lines(&mut bench).is_empty());
-        // Requests are answered in order, so the result for request 3 makes the recorder discard request 2.
+        // Requests 2 and 3 are both still pending. The server answers requests in order, so once request 3 has a
+        // result, the recorder stops waiting for request 2. The late refusal of request 2 must not produce a line.
         apply(&mut bench, 3, deleted("/b"));
         refuse(&mut bench, 2);
         assert_eq!(

@@ -23,8 +23,8 @@ pub(super) struct Session {
     /// Preformatted audit log text for each pending request, stored back to back. Each piece of text describes the node
     /// that the request changes.
     targets: Vec<u8>,
-    /// The bytes in `targets` that belong to the most recently finished request. All bytes before this range are no
-    /// longer needed.
+    /// The position of the most recently finished request's log text in the `targets` buffer. The text before this
+    /// range is no longer needed.
     target: Range<usize>,
     /// The client as it appears in the audit log, with the identities it had when it sent the most recently finished
     /// request.
@@ -35,7 +35,7 @@ pub(super) struct Session {
 pub(super) struct Asked {
     pub(super) xid: Xid,
     pub(super) op: OpCode,
-    /// Number of bytes that belong to this request in `Session::targets`.
+    /// Length of this request's preformatted log text, which is stored in `Session::targets`.
     target_bytes: u32,
     /// Whether the request names a single node. `false` for `multi`, `reconfig` and invalid requests.
     pub(super) has_path: bool,
@@ -95,7 +95,7 @@ impl Session {
         match op {
             OpCode::Multi => more.get_or_insert_default().modes = read_modes(frame.body).unwrap_or_default(),
             OpCode::Reconfig => {}
-            // The audit log shows no node for an invalid request.
+            // If the request cannot be decoded, its audit line has no znode path.
             _ => target = read_target(op, frame.body, &mut self.targets).ok(),
         }
         self.requests.push_back(Asked {
@@ -109,9 +109,9 @@ impl Session {
         });
     }
 
-    /// Removes the oldest pending request for which `is_it` returns `true`, along with all older requests, which will
-    /// never be answered. Then calls `write` with three arguments: the client's identities at the time of the request,
-    /// the request itself, and the audit log text that describes the request's node.
+    /// Removes the oldest pending request that matches the predicate `is_it`, and calls `write` to log that request.
+    /// `write` receives the client's identities at the time of the request, the request, and the preformatted text with
+    /// the znode path. Any older requests are discarded, because they will never be answered.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {
@@ -137,7 +137,8 @@ impl Session {
         Some(asked)
     }
 
-    /// Frees the bytes in `targets` that belong to finished requests.
+    /// Frees the preformatted log text of finished requests. While other requests are pending, this is put off until
+    /// enough text has accumulated.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {
@@ -163,8 +164,8 @@ fn read_modes(body: &[u8]) -> Result<Vec<Option<CreateMode>>, DecodeError> {
     Ok(multi.ops.iter().map(mode).collect())
 }
 
-/// Reads the body of a write request, and appends the part of its audit log line that names the node. Returns the
-/// create mode, if the request creates the node.
+/// Parses the body of a write request, and appends the znode path to `out` in audit log format. Also appends the create
+/// mode or the new ACL, where applicable. Returns the create mode, if the request creates a znode.
 ///
 /// Accepts the same records as [`Request::decode`], but neither copies nor checks values that the audit log does not
 /// show.

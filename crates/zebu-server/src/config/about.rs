@@ -576,7 +576,7 @@ static ABOUT: &[About] = &[
     ),
 ];
 
-/// TLS keys, without the prefix that selects the port.
+/// Descriptions of the TLS settings. The names omit the `ssl.`, `ssl.quorum.` or `metricsProvider.ssl.` prefix.
 static ABOUT_TLS: &[About] = &[
     about("need.client.auth", "true: clients must present a certificate"),
     about("want.client.auth", "true: clients are asked for a certificate"),

@@ -165,8 +165,9 @@ impl Draft {
         ));
     }
 
-    /// Adds a notice for a setting that allows only two values, `word` and `used`, but was given something else.
-    /// Anything other than the exact text of `word` is treated as `used`.
+    /// Adds a notice that an on/off setting has an unrecognized value. The server treats the value as `used`. Only the
+    /// value `word` would have had the opposite effect. For example, `forceSync=maybe` is treated as `yes`, because
+    /// only `no` turns syncing off.
     pub(super) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,

@@ -138,12 +138,13 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// The file `kept` holds a member list saved after a membership change, plus a copy of the list that was in `zoo.cfg`
-/// at the time. Returns that copy, or `None` if the saved list's version is not `version`.
+/// Returns the member list that `zoo.cfg` contained when the server saved membership version `version`. This is read
+/// from the `replaced` entry of the `.dynamic.kept` file at path `kept`. Returns `None` if that file is unreadable or
+/// is for another version.
 ///
-/// An operator may edit the list in `zoo.cfg` while the ensemble is running. A restarted member then receives the old
-/// list from its peers, with the same version. The old list must not supersede the edit, which takes effect once no
-/// running member uses the old list.
+/// The caller uses the result to preserve manual edits. An operator may edit the list in `zoo.cfg` while the ensemble
+/// is running. After a restart, the server receives the unedited list from its peers again, with an unchanged version.
+/// Saving that list must not undo the edit. The edit takes effect once no running member uses the unedited list.
 fn replaced_by(kept: &Path, version: ConfigVersion) -> Option<String> {
     let (text, _) = properties::decode(fs::read(kept).ok()?);
     let pairs = properties::parse(&text).ok()?;
@@ -193,7 +194,7 @@ pub(super) fn sorted_lines(config: &QuorumConfig) -> String {
 struct Moved<'a> {
     /// Path of the new member list file.
     list: &'a Path,
-    /// Whether the new file contains this server's client port.
+    /// Whether the member list specifies this server's client port.
     has_client_port: bool,
     /// The file from which this server read the member list at startup; `None` if the list was in `zoo.cfg`.
     listed_in: Option<&'a Path>,
@@ -262,8 +263,8 @@ mod tests {
             fs::write(self.file(), text).unwrap();
         }
 
-        /// Loads `zoo.cfg`, even if it requires TLS files that do not exist. Returns the configuration, and any notices
-        /// saying that a membership change has changed the client port.
+        /// Loads `zoo.cfg` without checking that the files needed for TLS are configured. Returns the configuration and
+        /// the text of all `ClientPortMoved` notices.
         fn load(&self) -> (Config, Vec<String>) {
             let (draft, _) = reading::read(Some(&self.file()), &SystemProperties::default()).unwrap();
             let is_special = |notice: &&Notice| matches!(notice.kind, NoticeKind::ClientPortMoved { .. });
@@ -511,7 +512,7 @@ mod tests {
         }
         assert_eq!(version(start(old)), 0x1a, "the edit was taken back");
 
-        // A membership change made after the edit takes precedence over the edited list in `zoo.cfg`.
+        // If the operator edits `zoo.cfg` and the ensemble then commits a new membership version, the new version wins.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
         // Edit `zoo.cfg` so that it lists the same members as the list saved in the data directory. The saved list then

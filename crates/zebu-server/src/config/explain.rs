@@ -30,8 +30,9 @@ pub struct Explanation {
     pub notices: Vec<Notice>,
     /// One sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
     pub defaults_of_java: Vec<String>,
-    /// The errors that would prevent a server from starting. There is one error for each invalid value. If all values
-    /// are valid, the list holds only the first error found by the remaining checks.
+    /// The errors that would prevent a server from starting. Every invalid value gets its own error. Other problems,
+    /// such as missing or contradictory settings, are only looked for if all values are valid, and only the first such
+    /// problem is reported.
     pub errors: Vec<ConfigError>,
     /// The configuration, if there are no errors.
     pub config: Option<Config>,
@@ -130,7 +131,8 @@ pub fn explain(path: Option<&Path>, properties: &SystemProperties) -> Explanatio
     }
 }
 
-/// Explains a setting. Notices about the setting are added later.
+/// Builds the `zebu check-config` entry for one setting: its state, effective value and description. The `attach`
+/// function later adds any warnings from loading the configuration.
 fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
     let known = written.known.as_ref();
     let row = known.map(|known| known.row);
@@ -240,7 +242,8 @@ fn separate_list(draft: &Draft) -> Vec<ExplainedSetting> {
     let Some(path) = draft.kept_list.as_ref().or(dynamic) else {
         return Vec::new();
     };
-    // Ignore an unreadable file, because the error was reported when the list was loaded.
+    // This file was already read once, when the configuration was loaded. Any read error was reported then, so ignore
+    // errors here.
     let pairs = TextFile::read(path, &mut Vec::new()).map_or_else(|_| Vec::new(), |file| file.pairs);
     let line = |pair: zebu_proto::properties::Pair| {
         let row = table::by_key(&pair.key)?;

@@ -278,7 +278,8 @@ impl Draft {
 
     /// Returns the error for an ensemble member whose data directory has no `myid` file.
     fn missing_my_id(&self) -> ConfigError {
-        // If the directory name looks like a mistake, `myid` is probably in the directory that the user meant.
+        // A mistake in `dataDir`, such as a trailing comment, probably explains why `myid` was not found. If there is
+        // such a mistake, report it instead.
         let strange = self.notices.iter().find_map(|notice| match &notice.kind {
             NoticeKind::StrangeDirectory {
                 key: key @ "dataDir",
@@ -303,7 +304,8 @@ impl Draft {
         })
     }
 
-    /// Returns the file and line that set a key in the member list.
+    /// Returns the source location of a member list entry such as `server.1`, for error messages. If the server uses a
+    /// list saved in the data directory, returns the first line of that file.
     fn list_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.kept_list {
             Some(path) => Place::File {

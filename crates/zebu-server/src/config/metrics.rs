@@ -27,10 +27,10 @@ pub struct Metrics {
 /// ZooKeeper release whose metric names are used for Prometheus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum MetricNames {
-    /// Release 3.9 and earlier.
+    /// The metric names of Java ZooKeeper 3.9 and earlier.
     #[default]
     Release39,
-    /// Release 3.10, in which counter names end in `_total`.
+    /// The metric names of Java ZooKeeper 3.10. Counter names end in `_total`.
     Release310,
 }
 

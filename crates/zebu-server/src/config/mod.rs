@@ -7,8 +7,8 @@
 //!
 //! * An unknown key never prevents startup. It produces a [`Notice`] with the line and the closest known key.
 //! * An invalid value is a [`ConfigError`] if it also prevents a Java server from starting. This applies to the keys
-//!   that Java parses while it reads the file. For all other keys, Java uses the default; zebu does the same and adds a
-//!   notice.
+//!   that Java parses while it reads the file. zebu also refuses invalid values for most security settings. For other
+//!   keys, Java uses the default; zebu does the same and adds a notice.
 //! * A setting that zebu does not support yet causes a notice. It is always safe to start without such a setting.
 //!
 //! Deviations from Java ZooKeeper 3.9, and the reasons for them:
@@ -18,17 +18,18 @@
 //!   (`folders.rs`).
 //! * Ten four-letter commands are allowed by default instead of one, because they change nothing
 //!   ([`FourLetterWords::harmless`]).
-//! * Properties without the prefix `zookeeper.`, such as `jute.maxbuffer`, can also be set in the file. Java ignores
-//!   such lines, so the property takes precedence if both are set. zebu also accepts 18 spellings that appear only in
-//!   Java's documentation.
+//! * Java reads a few settings, such as `jute.maxbuffer`, only from a system property. zebu also accepts them in
+//!   `zoo.cfg`. If both are set, the system property wins, so that zebu uses the same value as Java.
+//! * Java's documentation lists 18 keys under names that Java itself ignores, such as `requestThrottleLimit`. zebu
+//!   accepts these names as aliases for the real keys.
 //! * `autopurge.purgeInterval` may have a unit, as in Java ZooKeeper 3.10, and does not overflow.
 //! * A standalone server without a client port is refused; Java starts a server that no client can reach. If a member
 //!   of an ensemble has no client port, zebu opens a free port on the loopback address; Java opens none.
 //!
 //! Start reading in `table/`, which lists every key with its meaning and its parser. `settings.rs` selects the
 //! effective value of a key that is set several times. `reading.rs` assembles the configuration and checks values
-//! against each other. The result is a [`Config`] (`server.rs`). This module uses no sockets, and reads only
-//! configuration files, `myid`, and the names of data directories.
+//! against each other. The result is a [`Config`] (`server.rs`). Loading opens no ports, and reads only configuration
+//! files, `myid`, and the names of data directories. `dynamic_files.rs` writes the member list after it has changed.
 
 mod about;
 mod admin;

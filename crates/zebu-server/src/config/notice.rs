@@ -155,8 +155,9 @@ pub enum NoticeKind {
         /// Description of the allowed values.
         allowed: String,
     },
-    /// The setting allows only two values, and the configured value is neither. Java ZooKeeper compares the value with
-    /// one of the two (`word`), and treats anything else as the other (`used`).
+    /// An on/off setting has an unrecognized value. Like Java ZooKeeper, zebu tests for one specific value, and treats
+    /// everything else as the opposite. For example, `forceSync=maybe` means `yes`, because only `no` turns syncing
+    /// off.
     ReadAs {
         /// The key.
         key: &'static str,
@@ -167,7 +168,8 @@ pub enum NoticeKind {
         /// The allowed value that Java tests for.
         word: &'static str,
     },
-    /// A setting contains a relative path. This may be a mistake, because the path does not begin with `./`.
+    /// A data or log directory has a relative path, so its location depends on the server's working directory. This may
+    /// be unintended. Operators can confirm that they want a relative path by starting it with `./`.
     RelativePath {
         /// The key.
         key: &'static str,
@@ -230,7 +232,7 @@ pub enum NoticeKind {
     },
     /// An ensemble member has no client port.
     NoClientPort,
-    /// The number of voting servers in the ensemble is not recommended. An odd number is usually better.
+    /// The ensemble has fewer than three voting servers, or an even number of them.
     Voters {
         /// Number of voters.
         count: usize,
@@ -286,8 +288,8 @@ impl Notice {
 }
 
 impl NoticeKind {
-    /// Returns the key that the notice is about, either as the user wrote it or as named in the key table. Returns
-    /// `None` if the notice concerns a file or the whole configuration.
+    /// Returns the name of the setting that this notice refers to. The name is either the user's spelling or the
+    /// standard one. Returns `None` if the notice concerns a file or the whole configuration.
     pub(super) fn key(&self) -> Option<&str> {
         match self {
             Self::Unknown { key, .. }

@@ -22,7 +22,7 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
 /// more widely readable than `model`. Without `model`, the file gets the default owner and permissions.
 ///
 /// # Errors
-/// If the file cannot be written. The old file is unchanged.
+/// If the file cannot be written, in which case the old file is unchanged, or if the directory cannot be synced.
 pub(super) fn replace(path: &Path, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
     let temporary = beside(path, ".tmp");
     let written = create(&temporary, model).and_then(|mut file| {
@@ -42,7 +42,8 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
         return File::create(path);
     };
     let model = fs::metadata(model)?;
-    // An interrupted process may have left the temporary file behind, and someone may still have it open for reading.
+    // Delete any temporary file left by an interrupted process instead of reusing it. Another user might still have
+    // that file open, and could then read the new contents.
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -52,8 +53,9 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
     Ok(file)
 }
 
-/// Gives a file the owner, group and permissions of `model`. Errors are ignored: they only leave the file readable by
-/// fewer users than `model`, and some file systems cannot change these attributes at all.
+/// Copies the owner, group and permissions from `model` to `file`. Errors are ignored, because some file systems cannot
+/// change these attributes at all. This is safe: after an error, access to the file is more restricted than intended,
+/// never less.
 fn take_access(file: &File, model: &Metadata) {
     let (owner, group) = (model.uid(), model.gid());
     let has_group = fchown(file, Some(owner), Some(group))

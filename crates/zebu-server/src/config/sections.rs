@@ -1,5 +1,5 @@
-//! Groups of settings in a [`Config`](super::Config), with Java ZooKeeper's defaults. Each field's comment names its
-//! key in `zoo.cfg`.
+//! Groups of settings in a [`Config`](super::Config). The defaults are Java ZooKeeper's unless noted otherwise. Each
+//! field's comment names its key in `zoo.cfg`.
 //!
 //! A limit of `None` means no limit.
 
@@ -68,8 +68,9 @@ pub struct Limits {
     pub global_outstanding_limit: u32,
     /// Maximum length of a frame from a client, in bytes (`jute.maxbuffer`).
     pub jute_max_buffer_bytes: u32,
-    /// Number of bytes by which a string or buffer in a snapshot or transaction log may exceed `jute_max_buffer_bytes`
-    /// (`jute.maxbuffer.extrasize`). It is at least 1024, and defaults to `jute_max_buffer_bytes`.
+    /// The value of `jute.maxbuffer.extrasize`, which has no effect in zebu. In Java ZooKeeper, it is the number of
+    /// bytes by which a string or buffer may exceed `jute.maxbuffer`. It is at least 1024, and defaults to
+    /// `jute_max_buffer_bytes`.
     pub jute_extra_bytes: u32,
     /// Time limit for the connect request on a new connection, in milliseconds (`nio.sessionlessCnxnTimeout`).
     pub sessionless_cnxn_timeout_ms: u32,
@@ -201,12 +202,14 @@ impl Default for ConnectionThrottle {
 /// Transaction log and snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
-    /// Maximum number of transactions between snapshots (`snapCount`, at least 2). The actual number is chosen at
-    /// random between half the limit and the full limit, so that the servers of an ensemble do not all take snapshots
-    /// at once.
+    /// Number of transactions after which a snapshot is due (`snapCount`, at least 2). The actual threshold is chosen
+    /// at random between half this number and the full number, so that the servers of an ensemble do not all take
+    /// snapshots at once. With a large tree, the server also waits until the log has grown by about the size of the
+    /// tree.
     pub snap_count: u32,
-    /// Maximum amount of transaction log written between snapshots, in bytes (`snapSizeLimitInKb`). The actual amount
-    /// is chosen at random between half the limit and the full limit.
+    /// Amount of transaction log after which a snapshot is due, in bytes (`snapSizeLimitInKb`). The actual threshold is
+    /// chosen at random between half this amount and the full amount. As with `snap_count`, a large tree can delay the
+    /// snapshot further.
     pub snap_size_limit_bytes: Option<NonZeroU64>,
     /// Approximate size at which the server starts a new log file, in bytes (`txnLogSizeLimitInKb`).
     pub txn_log_size_limit_bytes: Option<NonZeroU64>,
@@ -217,13 +220,14 @@ pub struct Storage {
     pub force_sync: bool,
     /// Duration above which an fsync is logged as slow, in milliseconds (`fsync.warningthresholdms`).
     pub fsync_warning_threshold_ms: u64,
-    /// Maximum time that a write waits for other writes to share its fsync, in milliseconds (`flushDelay`); `None` for
-    /// no delay.
+    /// The value of `flushDelay` in milliseconds, or `None` for no delay. Java ZooKeeper delays an fsync by up to this
+    /// time to batch more writes. The setting has no effect in zebu.
     pub flush_delay_ms: Option<NonZeroU64>,
-    /// While an fsync is being delayed to batch more writes, this is the maximum time to wait for the next write, in
-    /// milliseconds (`maxWriteQueuePollTime`). Defaults to a third of `flush_delay_ms`.
+    /// The value of `maxWriteQueuePollTime` in milliseconds; by default a third of `flush_delay_ms`. While Java
+    /// ZooKeeper delays an fsync, it waits up to this long for the next write. The setting has no effect in zebu.
     pub max_write_queue_poll_time_ms: u64,
-    /// Maximum number of writes that share one fsync (`maxBatchSize`).
+    /// The value of `maxBatchSize`. In Java ZooKeeper, at most this many writes share one fsync. The setting has no
+    /// effect in zebu.
     pub max_batch_size: Option<NonZeroU32>,
     /// Snapshot compression method (`snapshot.compression.method`).
     pub snapshot_compression: SnapshotCompression,
@@ -570,8 +574,9 @@ impl PeerConnections {
 pub struct Notifications {
     /// How long a server waits before first resending its vote, in milliseconds (`fastleader.minNotificationInterval`).
     pub interval_ms_min: u32,
-    /// Maximum interval between resends of a vote, in milliseconds (`fastleader.maxNotificationInterval`). With Java's
-    /// default of one minute, a server that was isolated for a long time may take a minute to rejoin its ensemble.
+    /// Maximum interval between resends of a vote, in milliseconds (`fastleader.maxNotificationInterval`). zebu's
+    /// default is 2 s. With Java's default of one minute, a server that was isolated for a long time may take a minute
+    /// to rejoin its ensemble.
     pub interval_ms_max: u32,
 }
 

@@ -65,8 +65,8 @@ impl Setting {
         }
     }
 
-    /// Adds a hint to the error message `allowed` if this setting's value contains a typical mistake, such as quotes or
-    /// a trailing comment. See [`with_hint`].
+    /// Takes a description of this setting's allowed values, for use in an error message. Appends a hint if the
+    /// configured value contains a typical mistake, such as quotes or a trailing comment. See [`with_hint`].
     pub(super) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
@@ -152,7 +152,7 @@ impl Settings {
 }
 
 impl Setting {
-    /// Returns a notice if the setting has a valid value but no effect in zebu.
+    /// Returns a notice if zebu recognizes this setting but ignores it.
     fn standing_notice(&self) -> Option<Notice> {
         let key = self.spelled.clone();
         let kind = match self.row.meaning {
@@ -353,16 +353,16 @@ impl Key {
         matches!(self.property, PropertyName::Stronger(name) if name == property)
     }
 
-    /// Returns whether Java reads this key from the system property `property`. A line in `zoo.cfg` sets the property
-    /// named `zookeeper.` followed by the key.
+    /// Returns the priority of the name `property` when it is used to set this key. The priority depends on whether
+    /// Java reads that name. A line in `zoo.cfg` counts as setting the property `zookeeper.<key>`.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {
         match (self.property, property.starts_with(PREFIX)) {
             (PropertyName::Bare, true) => Name::Extra,
-            // A name without the `zookeeper.` prefix is treated as the older, lower-priority property name only if it
-            // comes from an environment variable. On zebu's command line, it means the `zoo.cfg` key and has the same
-            // priority as the prefixed property.
+            // Some properties also have an old name without the `zookeeper.` prefix. In JVM options, the old name has a
+            // lower priority, as in Java. On zebu's command line, a name without the prefix is simply the `zoo.cfg`
+            // key, so it has the usual priority.
             (PropertyName::PrefixedOrBare, false) if source == Source::Variable => Name::Old,
             _ => Name::Usual,
         }
@@ -427,8 +427,8 @@ pub(super) fn has_comment(value: &str) -> bool {
 /// Returns the known key that is most similar to `key`.
 pub(super) fn nearest_key(key: &str) -> Option<&'static str> {
     let key = key.strip_prefix(PREFIX).unwrap_or(key);
-    // The table has one entry, `server.N`, for all server numbers. So replace the number in a misspelled key with `N`
-    // before looking for similar keys: `sever.1` becomes `sever.N`.
+    // Numbered keys such as `server.1` are listed under a generic name, `server.N`. Replace a trailing number with `N`
+    // before searching for a similar key. For example, the typo `sever.1` becomes `sever.N`.
     let number = key.trim_end_matches(|c: char| c.is_ascii_digit());
     let pattern = format!("{number}N");
     let name = if number.len() < key.len() && number.ends_with('.') {

@@ -222,8 +222,8 @@ fn check_access(
     let is_protected = match command.access {
         Access::Everybody => false,
         Access::Operators => true,
-        // If the request contains a password, skip the check for requests made by web pages on other sites. Such a page
-        // would not know the password.
+        // A request with a password needs no protection against cross-site request forgery, because a malicious web
+        // page would not know the password.
         Access::Administrators => !credentials::has_password(headers),
     };
     if is_protected && is_foreign(headers) {

@@ -46,7 +46,8 @@ impl RateLimit {
         is_allowed
     }
 
-    /// Returns whether enough time has passed since the last use.
+    /// Returns whether the rate-limited action may run again. This is the case if `interval` has passed since the
+    /// action last ran, or if the action has never run.
     pub(super) fn is_over(&self) -> bool {
         self.last.lock().is_none_or(|last| last.elapsed() > self.interval)
     }

@@ -16,7 +16,7 @@ pub(super) struct Command {
     pub(super) is_open: bool,
 }
 
-/// Whether a command always runs in the current shell, based on how it is joined to the previous command.
+/// Whether a command runs unconditionally. This depends on the operator before the command, such as `;` or `&&`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Joined {
     /// The command always runs.
@@ -72,9 +72,9 @@ impl Word {
         }
     }
 
-    /// Returns the default values that this word assigns through references such as `${name:=value}`, as (name,
-    /// `or_empty`, value). If `or_empty` is `true`, the default applies to an unset or empty variable; otherwise, only
-    /// to an unset one.
+    /// Finds the `${name:=value}` and `${name=value}` references in this word, which assign a default to a variable.
+    /// Yields the variable's name, a flag, and the default. The flag is `true` for `:=`, which assigns if the variable
+    /// is unset or empty. It is `false` for `=`, which assigns only if the variable is unset.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, bool, &[Part])> {
         self.parts.iter().filter_map(|part| match part {
             Part::Variable {
@@ -434,7 +434,8 @@ fn is_end(c: char) -> bool {
 struct Builder {
     parts: Vec<Part>,
     text: String,
-    /// Length of the text before the first quote or variable reference; `None` if neither has been seen yet.
+    /// Length in bytes of the word's literal prefix, which ends at the first quote, backslash or variable reference.
+    /// `None` while the lexer is still reading that prefix.
     plain_bytes: Option<usize>,
     has_quotes: bool,
 }

@@ -75,7 +75,8 @@ impl<'a> Variables<'a> {
         self.assigned.get(name)
     }
 
-    /// Evaluates a shell file. Returns the lines that need a real shell and might assign a variable in `watched`.
+    /// Performs the assignments in a shell file. `watched` names the variables that the caller needs. Returns the lines
+    /// that might change one of those variables but cannot be evaluated without a real shell.
     pub(super) fn source(&mut self, text: &str, watched: &[&str]) -> Vec<Doubt> {
         let mut reader = Reader {
             variables: self,
@@ -232,8 +233,9 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Handles an assignment that depends on a condition that only a shell can evaluate. If the variable is listed in
-    /// `watched`, ignores the assignment and reports the line. Otherwise, marks the variable's value as unknown.
+    /// Handles a conditional assignment, such as one inside an `if`. Without a shell, there is no way to know whether
+    /// it runs. For a variable in `watched`, ignores the assignment and reports the line. For any other variable, marks
+    /// the value as unknown.
     fn doubt_about(&mut self, name: &str, line: u32) {
         if self.watched.contains(&name) {
             self.doubt(

@@ -213,8 +213,8 @@ const fn not_yet(name: &'static str, property: PropertyName, what: &'static str)
     not_yet_but(name, property, what, &[])
 }
 
-/// Creates the row for a key that zebu does not support yet. `quiet` lists the values that cause no notice, because
-/// they match what zebu does anyway.
+/// Creates the row for a key that zebu does not support yet. Setting the key produces a warning, unless the value is
+/// listed in `quiet`. The values in `quiet` ask for what zebu does anyway.
 const fn not_yet_but(
     name: &'static str,
     property: PropertyName,

@@ -210,7 +210,8 @@ macro_rules! defaults {
     };
 }
 
-/// Java ZooKeeper 3.9.5's defaults for all keys that are stored in a configuration field.
+/// The expected defaults of all keys that are stored in a configuration field. They are Java ZooKeeper 3.9.5's, except
+/// where zebu deliberately differs, as for `fastleader.maxNotificationInterval`, or the key exists only in zebu.
 pub(super) const DEFAULTS: &[Shown] = defaults! {
     "request.warningthresholdms" = "Some(1000)" at slow_request_ms;
     "otlp.endpoint" = "None" at spans.endpoint;
