@@ -57,17 +57,19 @@ pub(crate) type Handled = (usize, Flow);
 /// Per-connection request state, kept between socket reads.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Whether the connection is paused by a server-wide limit although it has no requests of its own in flight. It can
-    /// continue only when other connections' requests complete.
+    /// Whether the connection is waiting for other connections' requests to complete. This happens when the server has
+    /// reached a server-wide limit, and this connection has no requests in flight.
     waits_for_others: bool,
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
     waits_for_room: Option<usize>,
-    /// Where to resume in a request that re-registers watches after a reconnect. A request with many watches is handled
-    /// in several steps.
+    /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
+    /// register its watches again. The server handles a long list of watches in several steps.
     next_watch: LostWatchesPosition,
-    /// Total length of the child lists and ACLs that the node thread copies for the connection's pending requests.
+    /// Bytes of child names and ACL entries needed to answer the requests that this connection has submitted to the
+    /// node thread. Limited by `NODE_LISTS_BYTES_MAX`.
     node_lists_bytes: u32,
-    /// When the received requests were first held back because too many requests were in flight.
+    /// The time at which the server started throttling this connection, or `None` if it is not throttled. The server
+    /// throttles connections when too many requests are in flight.
     throttled_since: Option<Millis>,
     /// The client's SASL login, once it has begun.
     login: Option<Box<authentication::Login>>,
@@ -190,8 +192,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // The server is throttling requests, but keep reading until one complete request has arrived. Its waiting
-            // time can only be measured from that point.
+            // Keep reading until one complete request has arrived, even though the server is throttling. The server can
+            // measure how long a request waits only after the whole request has been received.
             return None;
         }
         self.submit();
@@ -202,8 +204,8 @@ impl Turn<'_> {
         // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
         // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
-        // Set `is_paused` so that the statistics show this connection as paused. `pause_if_in_flight` has cleared the
-        // flag if no request is in flight.
+        // The statistics should show this connection as paused. Set the flag here, because `pause_if_in_flight` sets it
+        // only for a connection with requests in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
             self.is_throttled = true;
@@ -307,7 +309,8 @@ impl Turn<'_> {
         RequestFrame::first(bytes, self.shared.frame_bytes_max).ok().flatten()
     }
 
-    /// Answers a series of reads from the applied state. `frame` is the first request in `bytes`.
+    /// Answers consecutive read requests on the connection's own thread, directly from the tree. `bytes` holds the
+    /// unhandled requests, and `frame` is the first of them, already parsed.
     fn answer<'b>(&mut self, mut frame: RequestFrame<'b>, bytes: &'b [u8]) -> Handled {
         let mut held = Held {
             replica: self.shared.replica.read(),
@@ -374,9 +377,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // Count all bytes of a long list of children toward the memory limit, even if several replies share
-                // them. Unlike node data, the list is not part of the tree, so it needs additional memory, and the next
-                // reply may contain a different list.
+                // Count the full size of a long child list toward the memory limit. Node data is shared with the tree,
+                // but a child list needs memory of its own. Several replies may share one list, but the limit cannot
+                // rely on that, because the list may change between replies.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
@@ -471,9 +474,9 @@ impl Turn<'_> {
         (used, flow)
     }
 
-    /// Collects a write and the requests that follow it, to be submitted to the node thread together. `frame` is the
-    /// first request in `bytes`. `list_bytes` is how much list data the node thread must copy to answer that request
-    /// (see [`Self::node_cost`]).
+    /// Collects consecutive requests into a batch for the node thread. `bytes` holds the unhandled requests, and
+    /// `frame` is the first of them, already parsed. If the reply to `frame` contains child names or an ACL,
+    /// `list_bytes` is their size (see [`Self::node_cost`]).
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
         let mut used = 0;
         let mut flow = Flow::Read;
@@ -514,12 +517,12 @@ impl Turn<'_> {
         self.shared.stats.requests.large_rejected.add(1);
     }
 
-    /// Marks the connection as paused if it has requests in flight, so that the last reply wakes its task. Returns
-    /// whether any requests are in flight.
+    /// Returns whether the connection has requests in flight, and if so, sets `is_paused`. That flag asks the node
+    /// thread to wake the connection's task after answering all of these requests.
     fn pause_if_in_flight(&self) -> bool {
-        // The thread that sends the last reply decrements the counter and then reads `is_paused`. This thread does the
-        // opposite: it sets `is_paused` and then reads the counter. All these operations are sequentially consistent,
-        // so at least one thread notices the other.
+        // The order matters, to avoid a lost wakeup. This thread sets `is_paused` and then reads `in_flight`. The node
+        // thread decrements `in_flight` and then reads `is_paused`. All four operations are sequentially consistent, so
+        // at least one thread sees the other's write.
         self.conn.is_paused.store(true, Ordering::SeqCst);
         let has_requests = self.conn.in_flight.load(Ordering::SeqCst) > 0;
         if !has_requests {

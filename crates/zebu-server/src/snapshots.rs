@@ -39,9 +39,9 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// Limits log growth when the log has its own disk: a snapshot is due once the log has grown by the disk's free space
-/// divided by this value. A log file can be deleted only after several newer snapshots exist, so infrequent snapshots
-/// would let the log fill a small disk.
+/// Limits log growth when the log has its own disk. Between snapshots, the log needs to grow by at most one eighth of
+/// that disk's free space, however large the tree is. A log file can be deleted only after several newer snapshots
+/// exist, so infrequent snapshots would let the log fill a small disk.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -146,13 +146,14 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// A snapshot may be due once the number of transactions applied since startup exceeds this value.
+    /// Threshold for the number of transactions since startup, derived from `snapCount`. A snapshot is due when this
+    /// threshold or `log_bytes` is exceeded, and the `growth` condition is also met.
     txns: u64,
-    /// A snapshot may be due once the number of transaction bytes logged since startup exceeds this value.
+    /// Threshold for the number of bytes logged since startup, derived from `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// The first value is the total number of bytes that had been logged at the last snapshot. The second is how much
-    /// the log must grow before the next snapshot, as a percentage of the tree size. `None` after startup, when the
-    /// log's growth since the last snapshot is unknown.
+    /// How much the log must grow before the next snapshot, as `(since, percent)`. Growth is measured from `since`, the
+    /// total bytes logged at the last snapshot. It must reach about `percent` percent of the tree size. `None` after
+    /// startup, when the growth since the last snapshot is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -310,8 +311,8 @@ impl Snapshots {
             Err(error) => {
                 let (std::sync::mpsc::TrySendError::Full(taken) | std::sync::mpsc::TrySendError::Disconnected(taken)) =
                     error;
-                // Discarding the snapshot here is cheap. The tree saves old versions of nodes that change during a
-                // snapshot, but this one has only just started, so there are none to free.
+                // Discarding the new snapshot is cheap. The tree keeps old versions of the nodes that change during a
+                // snapshot, but no node has changed yet, so there is nothing to free.
                 drop(tree.end_capture(&taken.capture));
                 false
             }
@@ -460,7 +461,7 @@ pub(crate) fn sections(shared: &Shared, zxid: Zxid, digest: u64) -> Sections {
 pub(crate) fn write_first(shared: &Shared) -> Result<(), StoreError> {
     let capture = shared.replica.write().tree_mut().begin_capture();
     let generation = shared.replica.tree_generation();
-    // The tree was read from the log, so the log already contains all its transactions.
+    // There is no need to wait for the log: the tree was just loaded from disk, so all its transactions are durable.
     let work = Work::default();
     work.set_logged(capture.zxid());
     let taken = Taken {
@@ -520,9 +521,9 @@ mod tests {
         assert!(after.has_grown(101 * MIB, 1000 * MIB, Some(0)));
     }
 
-    /// Suppose a follower with a slow disk has applied transaction 100 but logged only up to 97. A snapshot started now
-    /// contains everything up to 100, so the new log file must begin with 101. The store relies on this to detect a
-    /// missing log file.
+    /// A new log file must begin right after the snapshot's last transaction, even if the log is lagging. For example,
+    /// a follower with a slow disk has applied transaction 100 but logged only up to 97. If it starts a snapshot now,
+    /// the new log file must begin with 101. The store relies on this rule to detect a missing log file.
     #[test]
     fn new_log_file_begins_after_the_end_of_the_snapshot() {
         let dir = tempfile::tempdir().unwrap();

@@ -310,9 +310,9 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// The node thread must not answer `getChildren` requests with large replies, because it cannot wait for a client to
-/// read them. If it did answer them, it would have to disconnect a client that sends a write followed by requests for
-/// 64 MiB of child lists.
+/// Large `getChildren` replies must be built on the connection's own thread, which can wait for the client to read
+/// them. The node thread cannot wait. It would have to disconnect a client that pipelines a write and 64 MiB worth of
+/// `getChildren` requests.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -417,7 +417,8 @@ fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     running.wait_outstanding(1);
     std::fs::remove_dir_all(running.dir.path()).unwrap();
     if leave_it_to_the_log_thread {
-        // If more events are queued, the node thread leaves the log write to the log thread.
+        // The node thread writes the log itself only if its event queue is empty. Queue another event, so that the log
+        // thread does the writing.
         let shared = running.server.shared.clone();
         let more = NodeEvent::Inspect(Box::new(move |_| {
             shared.queue.wake();

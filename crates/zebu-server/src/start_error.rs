@@ -14,7 +14,7 @@ pub enum StartError {
     /// The data directory could not be opened, or its files are damaged.
     #[error("{0}")]
     Store(#[from] StoreError),
-    /// A client or metrics port cannot be opened.
+    /// A port that the server needs, such as a client port, cannot be opened.
     #[error("cannot listen on {address}: {source}; if another program uses this port, stop it, or set another port")]
     Bind {
         /// The address that could not be bound.
@@ -25,8 +25,7 @@ pub enum StartError {
     /// The JAAS file or one of its keytabs cannot be used.
     #[error("cannot use SASL: {0}")]
     Sasl(String),
-    /// The configuration is incomplete. This never happens with a configuration from
-    /// [`Config::load`](crate::Config::load).
+    /// The configuration is incomplete, or contains unusable TLS or authentication settings.
     #[error("{0}")]
     Config(String),
     /// The system refused to start a thread or to open a socket.

@@ -23,8 +23,8 @@ mod replaced;
 enum Fault {
     /// The client is not reading its replies, and memory is low.
     Stalled,
-    /// The client has sent only part of a request and is not reading its replies. Meanwhile, other clients are waiting
-    /// for the memory that the partial request holds.
+    /// The client has sent only part of a request, and has stopped sending or stopped reading its replies. Meanwhile,
+    /// other clients are waiting for the memory that the partial request holds.
     Unfinished,
     /// The client did not establish a session in time.
     NoSession,
@@ -66,9 +66,9 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
         is_tight: shared.limits.is_tight(),
         is_crowded: shared.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
-        // Only followers and observers close the connections of silent clients. Other servers expire the session
-        // instead. Skip this check right after the server process was stalled, because client messages may still be
-        // waiting unread in the sockets.
+        // Followers and observers close a connection if its client has been silent for longer than the session timeout.
+        // A leader or standalone server expires the client's session instead. Skip this check right after the server
+        // process was stalled, because client messages may still be waiting unread in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
             && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
@@ -110,7 +110,7 @@ struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.
     is_tight: bool,
-    /// Whether large requests are waiting for memory that is held by other, partly received requests.
+    /// Whether large requests are waiting for memory because incomplete requests have used it up.
     is_crowded: bool,
     /// Time limit for a client to request a session, in milliseconds. Also the interval at which silent connections are
     /// checked.

@@ -20,7 +20,7 @@ pub enum Bug {
     /// acknowledges `NEWLEADER`. The leader mistakes the first acknowledgement for that of `NEWLEADER`.
     FirstAckIsTheHistorys,
     /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
-    /// `UPTODATE`. Java leaders send commits in that window; simulated leaders do so in every other run.
+    /// `UPTODATE`. Java leaders send commits in that window. Simulated leaders do so in runs with an odd seed.
     CommitBehindNewLeader,
     /// ZOOKEEPER-4643: a learner saves `currentEpoch` before it saves the transactions received from the leader.
     EpochBeforeHistory,
@@ -82,14 +82,15 @@ pub enum Bug {
     /// A server does not save the last proposed ensemble configuration. After a restart, it knows only the committed
     /// one.
     LastSeenForgotten,
-    /// A server is interrupted while replacing its files with a leader's tree. It finishes the replacement at a later
-    /// startup, even though Java ZooKeeper has used the data directory in the meantime.
+    /// A server overwrites newer data with an outdated tree. The server was interrupted while saving a leader's tree,
+    /// and Java ZooKeeper then used the data directory. At its next startup, zebu wrongly finishes saving the old tree.
     InstallCompletedLate,
-    /// ZOOKEEPER-4643: a learner saves the leader's epoch in the file that Java ZooKeeper reads before it has received
-    /// the leader's transactions. A Java server started on these files then wrongly claims to be synchronized with that
-    /// epoch's leader.
+    /// ZOOKEEPER-4643: a learner saves the leader's epoch too early, before receiving the leader's transactions. The
+    /// epoch goes into a file that Java ZooKeeper reads. A Java server started on this data directory then wrongly
+    /// claims to be synchronized with that leader.
     EpochClaimedEarly,
-    /// A server saves a leader's tree under a file name that only zebu recognizes.
+    /// A server saves a leader's tree under a file name that only zebu recognizes. A Java server started on the same
+    /// data directory cannot find the tree.
     SnapshotOfOneProgram,
     /// ZOOKEEPER-4026: a create in a multi is logged as a create2, which servers of older releases skip.
     CreateSkippedInMulti,
@@ -112,11 +113,11 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server forgets a configuration change that is in its log. It overwrites the saved copy of that configuration
-    /// with a newer one from the leader, before it has logged the newer one.
+    /// A server forgets a configuration change that is in its log. The server saves a later change, but never logs it.
+    /// When the server discards the later change, it fails to fall back to the logged one.
     LoggedListReplaced,
-    /// A server that is receiving the leader's tree forgets a logged configuration change too early, before the tree
-    /// has replaced its log.
+    /// A server forgets a configuration change while it is receiving the leader's tree. That is too early: the change
+    /// remains in the server's log until the tree has been saved.
     LoggedListDropped,
     /// A follower forwards a delayed write from an observer, even though the client that sent it has since moved to
     /// another server.

@@ -21,11 +21,12 @@ pub(crate) struct Wrong {
     /// The proposals that a leader sent during synchronization: after `DIFF`, `TRUNC` or `SNAP`, and before
     /// `NEWLEADER`.
     pub(crate) sync: Vec<Proposal>,
-    /// All transactions that this server has ever received in a synchronization.
+    /// The zxids of all transactions that this server has received while synchronizing with a leader.
     pub(crate) synced: BTreeSet<Zxid>,
     /// The proposal that made this server fail.
     pub(crate) failed_over: Option<Proposal>,
-    /// An accepted epoch whose write is delayed until the current epoch has been saved ([`Bug::EpochFilesSwapped`]).
+    /// The `acceptedEpoch` value that still has to be saved. [`Bug::EpochFilesSwapped`] postpones saving it until after
+    /// `currentEpoch` has been saved.
     accepted: Option<Epoch>,
     /// The zxid that this server believes is its last transaction, although the log on disk may contain later ones.
     truncated: Option<Zxid>,
@@ -42,8 +43,8 @@ impl Machine {
                 self.wrong.accepted = Some(epoch);
                 return Ok(());
             }
-            // Injected fault: save only the leader's own epoch as `currentEpoch`. Skip the earlier epochs that the
-            // server passes through while logging the leader's transactions.
+            // Injected fault: do not save intermediate epochs. The transactions that a learner receives from the leader
+            // can span several older epochs. A correct learner advances `currentEpoch` step by step as it logs them.
             (Some(Bug::EpochClaimedEarly), EpochFile::Current) if epoch < self.accepted => return Ok(()),
             _ => self.store.write_epoch(file, epoch)?,
         }
@@ -162,7 +163,7 @@ impl Machine {
             // Injected fault: a server keeps its log when it receives a newer tree, leaving a gap between the end of
             // the log and the tree.
             Some(Bug::HoleInLogOnDisk) if is_ahead => write_snapshot(&self.store, received),
-            // A Java server keeps its old log if the tree that it receives is newer than the end of that log.
+            // A Java server keeps its old log if the received tree has a higher zxid than the last logged transaction.
             _ if self.is_java && is_ahead => {
                 write_snapshot(&self.store, received)?;
                 let epoch = received.zxid.epoch();

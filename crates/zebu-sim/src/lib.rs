@@ -352,7 +352,8 @@ pub struct Report {
     pub wipes: u64,
     /// Number of writes that were refused because the leader's disk was nearly full.
     pub refused: u64,
-    /// Number of startups at which a Java server would have loaded the same state as zebu.
+    /// Number of server startups that passed the Java compatibility check (I12): a Java server would have loaded the
+    /// same state from the disk.
     pub starts_for_both: u64,
     /// Number of times that a server was started as a simulated Java ZooKeeper server.
     pub java_starts: u64,

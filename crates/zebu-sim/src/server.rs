@@ -55,8 +55,8 @@ pub(crate) struct Setup {
     /// Whether the server acknowledges each transaction individually during synchronization, before it acknowledges
     /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// A leader's tree that the server had not finished saving when it last stopped. With
-    /// [`Bug::InstallCompletedLate`], it replaces the files on disk at startup.
+    /// A tree to save at startup, replacing the files on disk. Set only for [`Bug::InstallCompletedLate`], if the
+    /// previous process stopped while saving this tree from the leader.
     pub(crate) interrupted: Option<Dump>,
 }
 

@@ -20,11 +20,12 @@ use crate::shared::Shared;
 const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
-/// Zxid used in the received snapshot's file name. The value does not affect the result, because there is no
-/// transaction log to replay. With 0, the storage layer treats an incomplete snapshot as the start of a new database.
+/// Zxid to put in the received snapshot's file name. The real zxid is not needed, because there is no transaction log
+/// to replay. If the file is incomplete, a zxid of 0 makes the storage layer load no tree instead of returning an
+/// error. `load` then reports the problem.
 const ZXID: Zxid = Zxid::ZERO;
-/// The next piece of an incoming snapshot is written only if the disk has this many bytes free in addition to its
-/// reserved space.
+/// Free disk space that must remain while a snapshot is being received, in bytes, in addition to the disk space
+/// reserve. Checked before each chunk is written.
 const PORTION_BYTES: u64 = 1 << 20;
 
 /// Receives a snapshot in chunks from the `portions` channel, and returns its tree. `None` marks the end of the

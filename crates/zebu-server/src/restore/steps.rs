@@ -6,7 +6,8 @@ use zebu_proto::Zxid;
 
 use crate::events::ServerNode;
 
-/// The steps of a restore from a snapshot whose transactions have not been applied to the tree yet.
+/// Tracks the unfinished steps of a snapshot restore. A step is finished once all its transactions have been applied to
+/// the tree.
 #[derive(Default)]
 pub(crate) struct RestoreSteps(Vec<(Zxid, SyncSender<()>)>);
 

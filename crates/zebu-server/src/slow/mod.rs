@@ -72,7 +72,7 @@ impl Marks {
     }
 }
 
-/// A request that will be reported once its reply has been sent.
+/// A slow or sampled request. After its reply has been sent, the request is logged, exported to OpenTelemetry, or both.
 struct Found {
     request: Observed,
     stages: Stages,
@@ -88,7 +88,7 @@ struct Observed {
     peer: SocketAddr,
 }
 
-/// When a request reached each stage. The timestamps are in ascending order.
+/// One timestamp for each stage of processing a request, in chronological order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Stages {
     received: Millis,
@@ -206,7 +206,8 @@ impl SlowRequests {
         // A `sync` request has no transaction to prepare or log. All the time after it was dequeued therefore counts as
         // waiting for the quorum.
         let prepared = time_of(&self.prepared).map_or(taken, |time| time.clamp(taken, now));
-        // The transaction may not be in this server's log yet, if a quorum of other servers committed it earlier.
+        // There might be no timestamp for the log write yet. A quorum of other servers can commit a transaction before
+        // this server has logged it.
         let logged = time_of(&self.logged).map_or(prepared, |time| time.clamp(prepared, now));
         Stages {
             received: answered.received,
@@ -406,7 +407,7 @@ mod tests {
         }
         let logged = slow.found.iter().filter(|found| found.is_logged).count() as u64;
         assert_eq!(logged, LINES_MAX);
-        // Two of the ten logged requests are also sampled, so do not count them twice.
+        // Ten requests are logged, and 25 are sampled for export to OpenTelemetry. Two requests are in both groups.
         assert_eq!(slow.found.len(), 10 + 25 - 2);
     }
 

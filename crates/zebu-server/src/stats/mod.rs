@@ -123,8 +123,8 @@ pub(crate) struct RequestCounts {
     pub(crate) throttled: Counter,
     /// Number of requests dropped because they had waited longer than their session's timeout.
     pub(crate) stale_dropped: Counter,
-    /// Counts of requests whose connection closed before the reply was sent. `unanswered` counts the writes that are
-    /// known to have been applied anyway. `abandoned` counts all other such requests.
+    /// Counts of requests whose connection closed before the reply was sent. A write that is known to have been applied
+    /// counts as `unanswered`. Any other request counts as `abandoned`.
     pub(crate) abandoned: Counter,
     pub(crate) unanswered: Counter,
     /// Number of large requests refused because there was not enough memory.
@@ -237,8 +237,8 @@ pub(crate) struct AdminCounts {
     pub(crate) restores_limited: Counter,
     /// Duration of each successful restore, in milliseconds.
     pub(crate) restore_ms: Distribution,
-    /// Number of plain-text connections to the admin port when that port also accepts TLS. The admin server counts them
-    /// from the moment it starts, but stores its counter here only after the server has loaded its data.
+    /// Number of plain-text connections to an admin port that also accepts TLS. The counter belongs to the admin
+    /// server, which starts before these statistics exist. This field is set once the server has loaded its data.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 

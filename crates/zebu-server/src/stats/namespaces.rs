@@ -90,8 +90,8 @@ impl Namespaces {
     }
 }
 
-/// Number of reads at the start of each batch that are all measured. After these, only one read in every
-/// [`READS_PER_SAMPLE`] is measured, and the skipped reads are assumed to be like it. A server answers millions of
+/// The first `EXACT_READS` reads in a batch are measured individually. After that, only one read in every
+/// [`READS_PER_SAMPLE`] is measured, and the skipped reads are assumed to be similar. A server answers millions of
 /// reads per second, so examining every path would cost a few percent of throughput.
 const EXACT_READS: u64 = 8;
 const READS_PER_SAMPLE: u64 = 16;
@@ -182,8 +182,8 @@ impl<'a> Collected<'a> {
         self.sizes.add(self.last, 1 + std::mem::take(&mut self.skipped));
     }
 
-    /// Returns whether `path` belongs to the top-level node whose sizes are being collected. This comparison accounts
-    /// for nearly all of the per-request cost of statistics.
+    /// Returns whether `path` is the top-level node `self.name` or one of its descendants. This comparison accounts for
+    /// nearly all of the per-request cost of statistics.
     fn is_below_same_node(&self, path: &[u8]) -> bool {
         let rest = path.get(1..).and_then(|rest| rest.strip_prefix(self.name));
         !self.name.is_empty() && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'/')))

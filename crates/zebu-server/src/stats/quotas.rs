@@ -20,7 +20,7 @@ impl QuotaRefusals {
         }
     }
 
-    /// Returns the number of refused writes per top-level node, omitting nodes with none.
+    /// Returns the number of refused writes per top-level node. Omits nodes for which no write has ever been refused.
     pub(crate) fn read(&self) -> Vec<(String, u64)> {
         let all = self.0.read().into_iter();
         all.map(|(name, refused)| (name, refused.count)).collect()

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Distribution;
 
-/// Interval between copies of a histogram's counts.
+/// How often the server saves a copy of each histogram's counts.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(120);
 /// Number of copies kept. Together, they cover the last 8 to 10 minutes.
 const COPIES: usize = 5;
@@ -30,8 +30,8 @@ impl Copies {
         self.0.push_back(counts[..length].into());
     }
 
-    /// Subtracts the oldest saved copy of the histogram from `counts`, leaving only recent values. Does nothing until
-    /// the full number of copies has been saved, which takes several minutes after startup.
+    /// Subtracts the oldest saved copy of the histogram from `counts`, leaving only recent values. Does nothing while
+    /// fewer than `COPIES` copies exist: in the first minutes after startup or a reset, all values are recent.
     pub(super) fn subtract_oldest(&self, counts: &mut [u64]) {
         let Some(oldest) = self.0.front().filter(|_| self.0.len() == COPIES) else {
             return;

@@ -212,8 +212,8 @@ impl Distribution {
             .map_or(0, |buckets| buckets[bucket].load(Ordering::Relaxed))
     }
 
-    /// Computes quantiles from the histogram bucket counts in `counts`. These may cover all of this distribution's
-    /// measurements or only some.
+    /// Computes quantiles from the histogram bucket counts in `counts`. The caller passes either the all-time counts or
+    /// only the recent ones.
     fn quantiles_of<const N: usize>(&self, counts: &[u64], shares: [f64; N]) -> [u64; N] {
         let all: u64 = counts.iter().sum();
         let reading = self.read();
@@ -278,7 +278,8 @@ fn bucket_max(bucket: usize) -> u64 {
     (((STEPS + step + 1) as u64) << (power - 3)) - 1
 }
 
-/// Collects measurements that a thread makes in quick succession. Equal consecutive values are added in one step.
+/// Batches one thread's updates to a `Distribution`. Counts how often the same value is measured in a row, and then
+/// updates the distribution once for the whole run.
 #[derive(Default)]
 pub(crate) struct Run {
     value: u64,
@@ -299,7 +300,7 @@ impl Run {
         self.count += count;
     }
 
-    /// Moves the collected values to the given distribution.
+    /// Adds the pending measurements to the distribution `to`, and clears them.
     pub(crate) fn report(&mut self, to: &Distribution) {
         let count = std::mem::take(&mut self.count);
         if count > 0 {

@@ -27,12 +27,12 @@ pub(super) struct Replaced {
     next: Instant,
 }
 
-/// A value referenced by unsent replies.
+/// Reference counts for one node's data, which unsent replies refer to.
 #[derive(Default)]
 struct Found {
-    /// Number of times this value occurs in unsent replies.
+    /// Number of references from unsent replies.
     replies: usize,
-    /// Number of references to the value, including the one in the tree.
+    /// Total number of references, including the tree's reference if the tree still holds the data.
     holders: usize,
 }
 

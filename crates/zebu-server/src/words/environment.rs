@@ -71,7 +71,8 @@ impl Memory {
     }
 }
 
-/// Converts the value in a line like `key: 123 kB` to megabytes, for example `0MB`.
+/// Finds the line that starts with `key`, and returns its value in megabytes. For example, `MemTotal: 2048 kB` gives
+/// `2MB`.
 fn megabytes(lines: &str, key: &str) -> String {
     let kilobytes = lines
         .lines()

@@ -14,7 +14,7 @@ pub(super) fn sizes(shared: &Shared) -> String {
     format!("datadir_size: {data}\nlogdir_size: {log}\n")
 }
 
-/// Returns the total snapshot size and the total transaction log size, in bytes.
+/// Returns the sizes of the snapshot directory and the transaction log directory, in bytes.
 pub(crate) fn directory_sizes(shared: &Shared) -> [u64; 2] {
     directories(shared).map(|directory| directory_bytes(&directory))
 }

@@ -4,9 +4,10 @@
 //! closes the connection.
 //!
 //! No command delays other clients. Most commands read only a few numbers and are answered immediately. The others are
-//! slow, because their replies grow with the number of connections, sessions, watches or files. A separate thread
-//! produces these replies, one at a time, and holds each lock only briefly. A long reply is therefore not a consistent
-//! snapshot: changes made in the meantime may be missing.
+//! slow, because their replies grow with the number of connections, sessions, watches or files. These replies are
+//! built on separate threads: at most one for commands that read files, and one for commands that produce long lists.
+//! The threads hold each lock only briefly. A long reply is therefore not a consistent snapshot: changes made in the
+//! meantime may be missing.
 //!
 //! Source: `org.apache.zookeeper.server.command`. Differences from the replies of Java ZooKeeper 3.9:
 //!
@@ -270,13 +271,15 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns whether telnet's Ctrl-C sequence should close the connection without a reply. As in Java ZooKeeper, this
-/// requires that all four-letter words are allowed, because `TelnetClose` cannot be allowed individually.
+/// Returns whether `word` is telnet's Ctrl-C sequence, and the whitelist permits it. The sequence closes the connection
+/// without a reply. It cannot be named in the whitelist, so it is permitted only if all four-letter words are, as in
+/// Java ZooKeeper.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }
 
-/// Produces a long reply on another thread, after all earlier four-letter words of the same kind have been answered.
+/// Waits for a permit from the semaphore `turns`, then builds the reply to a slow command on another thread. Commands
+/// that share a semaphore run one at a time.
 async fn assemble(
     turns: &Arc<Semaphore>,
     shared: &Arc<Shared>,
@@ -290,8 +293,8 @@ pub(crate) async fn wait_for_turn(turns: &Arc<Semaphore>) -> Option<OwnedSemapho
     turns.clone().acquire_owned().await.ok()
 }
 
-/// Runs `gather` on another thread. Other four-letter words of the same kind wait for it to finish, even if the client
-/// disconnects first.
+/// Runs `gather` on another thread. Holds the permit `turn` until `gather` returns, even if the client disconnects
+/// first, so that the next slow command cannot start early.
 pub(crate) async fn on_another_thread<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     shared: &Arc<Shared>,

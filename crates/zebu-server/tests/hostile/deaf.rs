@@ -31,7 +31,7 @@ pub(crate) fn events() -> Result<(), Failed> {
     attack::run(UNSENT_BYTES_MAX, watch)
 }
 
-/// Requests large values. Every other attacker sends a write first, so that its reads go through the node thread.
+/// Requests large values. Half of the attackers send a write first, so that their reads go through the node thread.
 pub(crate) async fn ask_for_large_values(attack: Attack, number: usize) {
     let mut requests = Vec::new();
     if number.is_multiple_of(2) {

@@ -17,8 +17,8 @@ use crate::wire;
 const SESSION_BYTES_MAX: u64 = 2048;
 /// Number of sessions opened before the measurement, so that one-time allocations do not count.
 const WARM_UP: usize = 500;
-/// Number of sessions that send requests at the same time. It is small so that the server allocates all its
-/// request-handling memory during the warm-up, before the measurement starts.
+/// Number of sessions that send requests at the same time. The server's memory for handling requests grows with this
+/// number. With a small number, that memory reaches its peak during the warm-up and does not distort the measurement.
 const AT_ONCE: usize = 20;
 /// Number of requests that each session sends before it becomes idle.
 const REQUESTS: i32 = 100;
@@ -26,8 +26,8 @@ const REQUESTS: i32 = 100;
 /// Opens all sessions, waits for all replies, and then measures the server's memory.
 pub(crate) fn run() -> Result<(), Failed> {
     let count = attack::connections() - WARM_UP;
-    // Disable huge pages. With them, memory grows in 2 MiB steps for each allocator size class and thread, which can
-    // add up to half as much memory as all sessions use.
+    // Disable huge pages, because they distort the measurement. Each thread and allocator size class would take memory
+    // in 2 MiB steps. That could inflate the result by half.
     let target = Target::start_with(&[("MIMALLOC_ALLOW_THP", "0")]);
     let (_, no_rounds) = watch::channel(0);
     let attack = Attack::new(target.address(), no_rounds, count);

@@ -32,7 +32,7 @@ pub(crate) fn serve(dir: &Path) -> ExitCode {
     // Limit the address space so that unbounded memory growth takes down only the server, not the whole machine.
     rlimit::setrlimit(rlimit::Resource::AS, ADDRESS_SPACE_MAX, ADDRESS_SPACE_MAX).expect("a lower limit");
     let mut config = Config::for_test(dir);
-    // Keep connections without a session open for a long time, because some attackers stay silent for a while.
+    // Use a long timeout for connections that have no session, because some attackers stay silent for a while.
     config.limits.sessionless_cnxn_timeout_ms = 60_000;
     if files.is_some() {
         // Force a new log file for every write, to test whether the server can still open files.

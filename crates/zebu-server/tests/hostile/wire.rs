@@ -69,7 +69,7 @@ pub(crate) fn add_watch(out: &mut Vec<u8>, xid: i32, path: &str) {
     });
 }
 
-/// Appends a request that reads one node's data `count` times.
+/// Appends one `multiRead` request that contains `count` identical `getData` operations.
 pub(crate) fn multi_read(out: &mut Vec<u8>, xid: i32, path: &str, count: usize) {
     let get = || MultiOp::GetData { path: path.into() };
     let multi = MultiRequest {

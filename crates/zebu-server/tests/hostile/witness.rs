@@ -15,7 +15,7 @@ use crate::wire;
 
 /// Session timeout in milliseconds. Kept short so that the session expires if the server is blocked.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time limit for a reply. With slower replies, the session could expire. The limit is generous because thousands of
+/// Time limit for a reply. It is just below the session timeout. The test needs such a high limit because thousands of
 /// attacker tasks share the machine with the server. An optimized build answers ten times faster.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Pause between rounds of requests, so that this client adds little load of its own.

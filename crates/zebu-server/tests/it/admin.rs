@@ -299,8 +299,8 @@ pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
     })
 }
 
-/// Requests with a password must be accepted whatever their `Host` header says, because a local proxy may pass on any
-/// host name that its clients used.
+/// The server must not check the `Host` header of a request that carries a password. The request may come through a
+/// local proxy, which forwards the client's original `Host` header.
 #[test]
 fn callers_with_a_password_may_use_any_name_of_the_server() {
     let (_running, address) = start_with_superuser();

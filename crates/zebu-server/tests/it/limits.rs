@@ -84,8 +84,8 @@ fn resuming_a_session_takes_fewer_tokens_than_creating_one() {
         throttle.fill_time_ms = 3_600_000;
         throttle.weight_enabled = true;
     });
-    // The connection throttle's bucket holds six tokens. A new session takes three. Resuming a session takes two, so
-    // only the first of the two attempts to resume can succeed.
+    // The throttle starts with six tokens. Creating a session takes three, and resuming it takes two. That leaves one
+    // token, which is too few for a second resume or another new session.
     let first = client(&running).unwrap();
     let resume = || Client::with_session(running.address, 10_000, first.session, &first.password);
     assert!(resume().is_some());
@@ -151,7 +151,8 @@ fn requests_before_a_too_large_one_are_applied() {
         (op::CREATE, &create("/too-large", &[0; 600], 0)),
     ]);
     while one.reply().is_some() {}
-    // Wait, because the server may close the connection before it has applied the connection's requests.
+    // Poll until the nodes exist, because the server may close the connection before it has applied the first two
+    // requests.
     let mut exists = |path| other.call(op::EXISTS, &[&string(path)[..], &[0]].concat()).err == 0;
     until("the last request is applied", || exists("/second"));
     assert!(exists("/first"));

@@ -44,8 +44,8 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// Tests each permission in turn on a new node under `folder`, whose ACL grants just that permission to `id` alone. The
-/// `anybody` client creates the nodes. Returns which operations `client` can perform on each node.
+/// Creates one node under `folder` for each permission, using the client `anybody`. Each node's ACL has a single entry,
+/// which grants that permission to `id`. Returns which operations `client` can perform on each node.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
     PERMISSIONS.map(|permission| {

@@ -290,7 +290,8 @@ fn missed_events_are_counted() {
     }
     let after = monitor();
     let growth = |key: &str| after[key] - before[key];
-    // Besides the events, two more packets are counted: the reply to the client and a reply to `mntr`.
+    // The server has sent the events and two more packets: the reply to `setWatches`, and the reply to the first `mntr`
+    // command above.
     assert_eq!(growth("zk_packets_sent"), i64::from(MISSED) + 2);
     // Each event consists of a header, type, state and path.
     assert_eq!(growth("zk_watch_bytes"), i64::from(MISSED) * (16 + 8 + 4 + 12));

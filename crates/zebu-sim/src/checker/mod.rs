@@ -27,13 +27,13 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes whose clients reconnected before getting a reply, keyed by the data written. Each value is the first zxid
-    /// that the client saw after reconnecting, and the epoch of the server that sent it.
+    /// Writes that were still unanswered when their client reconnected. Each write is identified by its unique payload.
+    /// The map gives the zxid in the client's first reply after reconnecting, and the epoch of the server that replied.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions that a leader had decided to close, and for which it received a request before proposing the close.
-    /// Each entry also holds that leader's epoch.
+    /// Sessions that a leader has decided to close, each with that leader's epoch. A session is recorded here if the
+    /// leader receives a request for it, because the leader may refuse that request before proposing the close.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -109,8 +109,9 @@ impl Checker {
     /// Checks that an epoch has only one leader (I1), and that the leader's history begins with all committed
     /// transactions (I3). From now on, the leader's whole history is committed.
     ///
-    /// The committed transactions may be followed by the previous leader's uncommitted proposals, oldest first and
-    /// without gaps. Proposals from earlier leaders were abandoned when the previous leader was established.
+    /// The history may also include the previous leader's uncommitted proposals, oldest first and without gaps. It must
+    /// not include uncommitted proposals from any older leader. The previous leader took over without them, so they are
+    /// lost for good.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
@@ -157,8 +158,8 @@ impl Checker {
     pub(crate) fn committed_by_leader(&mut self, zxid: Zxid) -> Verdict {
         let (last, _) = self.state();
         if zxid <= last {
-            // A leader may find out that a quorum has logged a transaction only after it has been replaced. It may
-            // still commit the transaction if the next leader has already done so.
+            // A leader can be replaced before the acknowledgements for a transaction reach it. The old leader is still
+            // allowed to commit that transaction, provided that the new leader has already committed it.
             let is_known = self.committed.binary_search(&zxid).is_ok();
             return if is_known {
                 Ok(())
@@ -276,8 +277,9 @@ impl Checker {
         }
     }
 
-    /// Records that a client reconnected and saw the state at `zxid`, on a server whose epoch is `epoch`. `data`
-    /// identifies an unanswered write that the client sent before it reconnected.
+    /// Records the first state that a client saw after reconnecting with a write still unanswered. `data` is the
+    /// payload of that write. `zxid` comes from the first reply on the new connection, and `epoch` is the replying
+    /// server's epoch.
     pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
         self.read_after.insert(data, (zxid, epoch));
     }
@@ -414,7 +416,7 @@ mod tests {
     }
 
     /// Regression test. The checker wrongly reported a violation when a leader was slow to learn that a quorum had
-    /// stored its history. Found by a random simulation with the `seven` plan and seed 84443.
+    /// stored its history. Found by a random simulation of seven voters (`campaign --plan seven`, seed 84443).
     #[test]
     fn a_leader_may_hear_late_that_a_quorum_has_its_history() {
         let (old, late, new) = (Sid(1), Sid(2), Sid(3));

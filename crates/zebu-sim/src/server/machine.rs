@@ -58,10 +58,11 @@ pub(crate) struct Conditions {
     pub(crate) is_healed: bool,
     /// How much longer the disk stays stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
-    /// Whether the disk has room for more client writes. The log can grow in either case.
+    /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
+    /// nearly full, not completely full, so writing to the log still succeeds.
     pub(crate) has_room: bool,
-    /// Schedules a power failure while the server saves an ensemble configuration: the number of save steps that
-    /// succeed first. `None` if no power failure is scheduled.
+    /// Countdown to a scheduled power failure. Saving an ensemble configuration takes several steps, and this many
+    /// steps succeed before the power fails. `None` if no power failure is scheduled.
     pub(crate) crash_in: Option<u64>,
 }
 
@@ -92,8 +93,8 @@ pub(crate) struct Machine {
     pub(crate) conditions: Conditions,
     /// Time spent so far in the current call into the server's protocol code, in virtual milliseconds.
     pub(crate) busy_ms: u64,
-    /// Queued actions that affect other servers, clients or the invariant checker. Each is paired with the value that
-    /// `busy_ms` had when it was queued.
+    /// Queued actions that affect other servers, clients or the invariant checker. Each action has a time offset: the
+    /// virtual milliseconds since the start of the current call into the protocol code.
     pub(crate) steps: Vec<(u64, Step)>,
     /// Messages to other servers that have not been passed to the sockets yet.
     unsent: Vec<Step>,
@@ -135,7 +136,7 @@ pub(crate) struct Machine {
     /// Whether this server acknowledges each transaction individually during synchronization, before it acknowledges
     /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// The injected fault, if any. The `wrong` field holds the state needed to simulate it.
+    /// The injected fault, if any. The next field holds the state needed to simulate the fault.
     pub(crate) bug: Option<Bug>,
     pub(crate) wrong: Wrong,
 }
@@ -310,7 +311,8 @@ impl Machine {
         write_snapshot(&self.store, &dump)
     }
 
-    /// Starts a snapshot while the tree still contains transactions that are not in the log yet.
+    /// Starts a snapshot but postpones writing the file. Used when the log lags the tree, because a snapshot file must
+    /// not contain transactions that are missing from the log.
     pub(crate) fn begin_snapshot(&mut self) {
         if self.unwritten_snapshot.is_none() {
             let dump = dump(self.replica.tree_mut());
@@ -481,8 +483,8 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // Sometimes schedule a power failure here, to test an unusual on-disk state. The server has logged the leader's
-        // transactions only up to the start of this older epoch, and the rest are still missing.
+        // An epoch below the accepted one means that the server has logged only part of the leader's transactions.
+        // Sometimes schedule a power failure at this point, to test recovery from that unusual on-disk state.
         if epoch < self.accepted {
             self.interrupt();
         }

@@ -47,8 +47,8 @@ pub(crate) enum Step {
     ToLearner(LearnerId, Packet),
     /// Starts sending a tree.
     Tree(LearnerId),
-    /// Sends the leader's tree to a learner late, after `NEWLEADER`
-    /// ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)).
+    /// Injected fault ([`Bug::NewLeaderBeforeTree`](crate::Bug::NewLeaderBeforeTree)): sends the tree to a learner
+    /// after `NEWLEADER` instead of before it.
     TreeLater(LearnerId),
     CloseLearner(LearnerId, &'static str),
     ToLeader(Packet),

@@ -25,8 +25,8 @@ impl World {
             match self.random.below(6) {
                 // The notification is lost, because a later one has replaced it in the sender's queue.
                 0 => return,
-                // Choose a delay close to the election's final waiting period, in which a server that has a quorum
-                // still accepts a better vote.
+                // Provoke a race at the end of the election. A server that has a quorum waits 200 ms for a better vote,
+                // so deliver this notification just before or just after that deadline.
                 1 => delay = self.random.between(198, 202),
                 2 => delay = self.random.between(1, 600),
                 3 => {

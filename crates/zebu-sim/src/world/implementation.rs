@@ -23,19 +23,19 @@ const EXPECTED_LOG: &str = "zebu.expected-log";
 pub(super) struct Private {
     /// Whether the current process is a Java server. If no process is running, this refers to the last one.
     pub(super) is_java: bool,
-    /// Whether a scenario requires the server to run as Java the next time it starts.
+    /// Whether the next startup must use the simulated Java server instead of zebu. Set by scripted scenarios.
     pub(super) must_be_java: bool,
     /// Whether the last process was a Java server, and zebu has not been started since.
     is_left_by_java: bool,
     /// Files that only zebu reads, with their contents. They are hidden while a Java server runs.
     aside: BTreeMap<PathBuf, Vec<u8>>,
-    /// Log files that a power failure left partly written before a Java server started. Real Java ZooKeeper does not
-    /// modify such files. Each entry holds the path, the original contents, and the contents shown to the simulated
-    /// Java server.
+    /// Log files that a power failure left partly written. Real Java ZooKeeper ignores the incomplete end of such a
+    /// file and leaves it unchanged. To imitate this, the simulator trims the file while the Java server runs, and
+    /// restores it afterwards. Each entry holds the path, the original contents and the trimmed contents.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
-    /// The tree from the leader that the server was saving when it was interrupted. Used for
+    /// A tree that the server has received from the leader but has not finished saving. Used for
     /// [`Bug::InstallCompletedLate`].
     pub(super) interrupted: Option<Dump>,
     /// The snapshot that is hidden from Java servers ([`Bug::SnapshotOfOneProgram`]).
@@ -45,14 +45,15 @@ pub(super) struct Private {
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // When zebu saves a new tree, forget any tree that it was interrupted while saving earlier. A Java server knows
-        // nothing about that unfinished tree, so it leaves it in place.
+        // In zebu, a completely saved tree supersedes any partly saved one. A Java server does not know about zebu's
+        // partly saved tree, and leaves it in place.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
 
 impl World {
-    /// Chooses which implementation to start next. Returns the state that a Java server would load from the disk.
+    /// Chooses whether zebu or the simulated Java server starts next, and prepares the files for it. In either case,
+    /// returns the state that a Java server would load from the disk, for `check_meaning` to compare.
     pub(super) fn choose_implementation(&mut self, index: usize) -> Result<Standing, Refusal> {
         let wants_java = self.plan.is_mixed && self.random.once_in(3);
         let server = &mut self.servers[index];
@@ -117,8 +118,9 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // Recovery has synced the log left behind by a Java server. From now on, a simulated power failure may
-            // again lose any unsynced sector, not only the last ones.
+            // Switch back to the harsher model of power failures, in which any unsynced sector may be lost. While a
+            // Java server runs, only the end of a file can be lost. The switch is safe now, because zebu's recovery has
+            // synced the log.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -139,7 +141,8 @@ impl World {
         Ok(())
     }
 
-    /// Records that a server with an injected fault is about to replace its files with a leader's tree.
+    /// Called just before a server saves a tree from the leader. Remembers the tree or its file name if the injected
+    /// fault needs it later.
     pub(super) fn note_installation(&mut self, index: usize, dump: Dump) {
         let bug = self.plan.bug;
         let server = &mut self.servers[index];
@@ -166,9 +169,9 @@ impl World {
         let noted = String::from_utf8(server.disk.contents(&note).unwrap_or_default()).unwrap_or_default();
         // A server can start without its newest log file if there is a later snapshot.
         let is_needed = java::files(&server.disk, "snapshot").pop() < Some((first, PathBuf::new()));
-        // Do nothing if the server could not detect the deletion. Detection relies on a marker file that names the
-        // newest log file. The marker is out of date if Java wrote the log file, or if zebu crashed before updating the
-        // marker.
+        // Delete the log file only if the server will notice the loss at startup. The server relies on a marker file
+        // that names the newest log file. The marker is out of date if Java wrote the log file, or if zebu crashed
+        // before updating the marker.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_noted = is_current(&server.disk, &noted, &name);
         if !is_noted || !is_needed || server.private.is_java || !self.may_be_wiped(index) {
@@ -206,8 +209,8 @@ impl World {
     }
 }
 
-/// Removes the incompletely written end of a log file, which Java does not read. Returns the file if anything was
-/// removed.
+/// Removes the incompletely written end of a log file, which Java does not read. Returns the path, the original
+/// contents and the trimmed contents, or `None` if there was nothing to remove.
 fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)> {
     let torn = disk.contents(&path)?;
     let cut = torn[..java::end_of_log(&torn)].to_vec();
@@ -218,9 +221,10 @@ fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)>
     Some((path, torn, cut))
 }
 
-/// Removes zebu's marker file for the newest log file if that log file no longer exists. This corrects an inaccuracy of
-/// the simulated Java server, which runs zebu's storage code and so deletes a log file that has no complete record. A
-/// real Java server would keep the file or write another with the same name, so the marker would stay valid.
+/// Discards zebu's `zebu.expected-log` marker if the log file that it names no longer exists. This corrects an
+/// inaccuracy in the simulation. The simulated Java server runs zebu's storage code, which deletes a log file that has
+/// no complete record. A real Java server would keep the file or write another with the same name, so the marker would
+/// stay valid.
 fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     let dir = Path::new(java::DIR);
     let note = dir.join(EXPECTED_LOG);
@@ -259,8 +263,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // Do not hide the `zebu.refilling` marker file. The simulated Java server runs zebu's code to recover lost data
-    // from the leader, and that code needs the marker.
+    // The files in this list are hidden while the simulated Java server runs. Exclude the `zebu.refilling` marker: that
+    // server runs zebu's code to recover lost data from the leader, and the code needs the marker.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

@@ -69,8 +69,8 @@ impl World {
         }
         let node = NodeConfig {
             sid: server.sid,
-            // Do not take the salt for session ids from the simulation's random number generator, because that would
-            // change all later random decisions.
+            // Derive the session id salt from the restart counter. Drawing a random number here would change all later
+            // random decisions in the simulation.
             session_salt: u16::try_from(server.generation * 251 % 65_536).unwrap_or(0),
             tick_ms: TICK_MS,
             session_timeout_ms_min: SESSION_MS_MIN,
@@ -142,7 +142,7 @@ impl World {
         }
     }
 
-    /// Handles a process whose disk has failed. Does nothing if the process has already stopped.
+    /// Stops a process after a disk error, and schedules its restart. Does nothing if the process has already stopped.
     pub(super) fn died(&mut self, side: Side, error: &StoreError) -> Outcome<()> {
         match self.process_of(side) {
             Some(_) => self.disk_failed(side.server, error),

@@ -10,8 +10,8 @@ use zebu_zab::Members;
 
 use super::*;
 
-/// Returns the text after `server.N=` in a server's line of the ensemble configuration. Different values of `place`
-/// give different ports.
+/// Returns the text after `server.N=` in a server's line of the ensemble configuration. `place` selects a set of port
+/// numbers: 0 gives the server's usual ports, and 1 moves it to other ports.
 pub(super) fn line(sid: Sid, place: u64, role: Role) -> String {
     let role = match role {
         Role::Participant => "participant",
@@ -115,8 +115,9 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a configuration may take effect on a server (I10). On the leader, the configuration must meet the
-    /// conditions of `check_config`. On any other server, it must already have taken effect on a leader.
+    /// Checks that a server may activate a configuration (invariant I10 in the crate documentation). A leader may do so
+    /// once quorums of both the old and the new configuration have saved it. Any other server must wait until a leader
+    /// has activated the configuration.
     pub(super) fn check_activated(&mut self, sid: Sid, config: &Arc<QuorumConfig>, is_leader: bool) -> Outcome<()> {
         if is_leader {
             return self.check_config(config);
@@ -133,8 +134,8 @@ impl World {
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // A leader may find out that a quorum has saved a configuration only after it has been replaced. It may
-            // still activate the configuration if the next leader has already committed it.
+            // A leader can be replaced before it learns that a quorum has saved a configuration. The old leader is
+            // still allowed to activate that configuration, provided that the new leader has already committed it.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {
@@ -168,9 +169,10 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a new leader uses the newest configuration (invariant I10). The exception is a leader that was
-    /// paused before it learned that a quorum had synchronized with it. A configuration from a later epoch may have
-    /// taken effect in the meantime, but such a leader cannot commit anything.
+    /// Checks that a new leader uses the newest configuration (invariant I10). Configurations from later epochs are
+    /// exempt. A leader's process can be paused just before it finishes synchronizing with a quorum, and another leader
+    /// can change the configuration in the meantime. This is harmless, because the paused leader can no longer commit
+    /// anything.
     pub(super) fn check_members(&self, sid: Sid, epoch: Epoch, own: ConfigVersion) -> Outcome<()> {
         let is_later = Zxid(self.config.version.0).epoch() > epoch;
         if self.is_dynamic() && own < self.config.version && !is_later {

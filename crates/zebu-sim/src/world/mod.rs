@@ -117,7 +117,8 @@ impl Server {
     }
 }
 
-/// The last election notification from one server to another, and whether the two servers are connected.
+/// State of the election connection from one server to another, as `(last_notification, is_connected)`. The last
+/// notification is kept so that it can be resent after a reconnect.
 type ElectionLink = (Option<Rc<[u8]>>, bool);
 
 /// Identifies one run of a server's process. The same server gets a different value after a restart.
@@ -188,24 +189,24 @@ pub(crate) struct World {
     config: Arc<QuorumConfig>,
     /// The versions of all configurations that have taken effect.
     configs: BTreeSet<ConfigVersion>,
-    /// Schedules a power failure while a server saves an ensemble configuration: the number of save steps that succeed
-    /// first. `None` if no power failure is scheduled.
+    /// Countdown to a scheduled power failure. Saving an ensemble configuration takes several steps, and this many
+    /// steps succeed before the power fails. `None` if no power failure is scheduled.
     crash_in: Option<u64>,
     /// The connections between learners and the servers they follow.
     conns: BTreeMap<LearnerId, Link>,
     /// The (sender, receiver) pairs for which the network drops all messages.
     blocked: BTreeSet<(usize, usize)>,
-    /// For each sender and receiver: the last election notification, which is resent on a new connection, and whether
-    /// the two servers are connected.
+    /// The election connections, keyed by (sender, receiver).
     links: BTreeMap<(usize, usize), ElectionLink>,
     clients: Vec<Client>,
     /// Client connections.
     lines: BTreeMap<ConnId, Line>,
-    /// Start time of every process, by its server's wall clock.
+    /// All process starts so far, as pairs of server index and wall-clock time on that server.
     started_at: BTreeSet<(usize, i64)>,
     /// The last xid used for a simulated operator's request. Such requests have no client connection.
     operator_xid: i32,
-    /// When all servers were serving clients again after the faults ended. `None` until then.
+    /// The time at which the ensemble recovered from the faults, with all servers serving clients again. `None` until
+    /// then.
     steady_since: Option<u64>,
     room: Room,
     /// Number of calls into members so far.
@@ -280,8 +281,8 @@ impl World {
             has_clients: true,
             cuts_at_epoch_starts: false,
             acknowledges_early: false,
-            // In every other run, leaders also send commits to followers that are not serving clients yet. Followers
-            // must work with and without these commits.
+            // In runs with an odd seed, leaders also send commits to followers that are not serving clients yet.
+            // Followers must work with and without these commits.
             commits_early: seed % 2 == 1,
             loses_notifications: false,
             cut_after: None,
@@ -570,7 +571,7 @@ impl World {
         }
     }
 
-    /// Returns a server's current process, or its last one if none is running.
+    /// Returns the identifier of a server's current process. If the server is down, the identifier matches no process.
     fn side(&self, server: usize) -> Side {
         let generation = self.servers[server].generation;
         Side { server, generation }

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
-/// Number of per-millisecond FIFO queues, called lanes. There is one for each bit of [`Queue::occupied`].
+/// Number of lanes. A lane is a FIFO queue for the events that are due in one particular millisecond.
+/// [`Queue::occupied`] has one bit per lane.
 const LANES: u64 = u64::BITS as u64;
 
 /// An event's sort key, packed into one integer. From the most significant bits down, it holds the time, the serial

@@ -381,7 +381,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection without notifying the process given in `by`. The process at the other end is notified.
+    /// Breaks a connection, and notifies only one end. `by` is the process that does not notice the break.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

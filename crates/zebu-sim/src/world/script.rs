@@ -1,4 +1,4 @@
-//! Ensembles in which a scenario decides when faults occur. Only delays are random.
+//! Scripted simulations: the test decides which faults occur and when. Only delays are random.
 
 use zebu_proto::CreateMode;
 use zebu_proto::client::MultiOp;
@@ -172,7 +172,8 @@ impl Ensemble {
         self.world.start(index)
     }
 
-    /// Starts a server as a Java server, which uses files differently.
+    /// Starts a server as a simulated Java ZooKeeper server. It runs zebu's protocol code, but handles its log and
+    /// snapshot files the way Java does.
     ///
     /// # Errors
     /// Returns a violation if the state that the server loads from its disk violates an invariant.
@@ -243,8 +244,8 @@ impl Ensemble {
         self.world.blocked.clear();
     }
 
-    /// Lets leaders tell learners to truncate their logs back to the first zxid of an epoch, even if the logs do not
-    /// contain that zxid. Java leaders sometimes do this.
+    /// Imitates a quirk of Java leaders. A leader may order a learner to truncate its log back to the first zxid of an
+    /// epoch, even if the learner's log does not contain that zxid.
     pub fn cut_at_epoch_starts(&mut self) {
         self.world.cuts_at_epoch_starts = true;
         let faults = self.world.faults();
@@ -492,7 +493,8 @@ impl Ensemble {
         }
     }
 
-    /// Makes a server write a snapshot, unless it still has transactions to log.
+    /// Makes a server take a snapshot. If the log lags the tree, the file is written once the log has caught up. Does
+    /// nothing if the server is down or cannot take a snapshot in its current state.
     ///
     /// # Errors
     /// Returns the first invariant violation.

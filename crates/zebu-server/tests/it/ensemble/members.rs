@@ -79,8 +79,8 @@ impl Members {
         }
     }
 
-    /// Prepares `count` servers without starting them. The ensemble initially consists of the first `first` servers,
-    /// and the others can join later.
+    /// Prepares `count` servers without starting them. Servers 1 to `first` form the initial ensemble, and the others
+    /// can join later.
     pub(crate) fn changing(count: usize, first: usize, configure: impl Fn(&mut Config) + 'static) -> Self {
         let members = Self {
             first: Some(first),

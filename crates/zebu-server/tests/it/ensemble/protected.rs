@@ -257,8 +257,8 @@ fn ensemble_begins_to_authenticate_one_server_at_a_time_under_writes() {
     change_under_writes(steps.map(step).into());
 }
 
-/// Starts an ensemble that requires SASL between servers. The third member must fail to join with the settings from
-/// `configure`, and must succeed once it is configured correctly.
+/// Starts an ensemble that requires SASL between servers. `configure` provides invalid settings for the third member.
+/// Checks that this member cannot join at first, but does join after its settings are corrected.
 fn refuse_to_join(configure: impl FnOnce(&Path) -> Configure) {
     let dir = tempfile::tempdir().unwrap();
     let mut members = Members::with_observers(3, 0, authenticate(jaas(dir.path(), "secret"), true, true));

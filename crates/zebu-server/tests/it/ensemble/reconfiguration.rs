@@ -164,7 +164,7 @@ fn a_joining_member_may_restart_before_it_is_added() {
     let mut client = members.client(members.leader(), 30_000);
     client.create("/a", b"", 0);
     for _ in 0..2 {
-        // The joining member starts with the current server list, which does not include it yet.
+        // Member 4 connects as a follower, although the ensemble's configuration does not include it yet.
         members.run(4);
         members.until_mode(4, "follower");
         members.stop(4);

@@ -155,7 +155,7 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
         let requests: Vec<_> = nodes.iter().map(|node| create(node, b"", 0)).collect();
         let requests: Vec<_> = requests.iter().map(|body| (op::CREATE, &body[..])).collect();
         client.send_together(&requests);
-        // On every other connection, the client disconnects before it has received all replies.
+        // On half of the connections, the client moves on to the next connection without reading all replies.
         let wanted = if at % 2 == 0 { REQUESTS } else { at % 3 };
         for node in nodes.iter().take(wanted) {
             // A late request from the previous connection may cause the server to close this connection.
