@@ -152,14 +152,17 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
     campaign("low-disks-of-five", 10);
 }
 
-/// These seeds failed in earlier campaigns. With 84443, a leader learned late that a quorum had stored its history.
-/// With 80932 and 86879, a leader completed a membership change that left it ineligible to lead. With 36301081, a
-/// follower applied an answer about a client's earlier connection to the current connection. With 52020153, a wiped
-/// server asked who the leader was so rarely that it missed a whole series of short epochs. With 54023535, the checks
-/// that assume no faults began while the leader was still shutting down. With 57000643, a partly written log file that
-/// a Java server had left in place was later mistaken for a corrupt one. With 57026651, the simulator left a gap in a
-/// Java server's unsynced log. With 58003052, a wiped server became leader again because its former followers still
-/// named it as their leader.
+/// Regression test for seeds that failed in earlier campaigns, including these:
+///
+/// - 84443: a leader was slow to learn that a quorum had stored its history, and the checker reported a false
+///   violation.
+/// - 80932 and 86879: a leader completed a membership change that left it ineligible to lead.
+/// - 36301081: a client reconnected, and a follower applied a reply meant for the old connection to the new one.
+/// - 52020153: a server with a wiped disk looked for the leader too rarely, and missed a whole series of short epochs.
+/// - 54023535: the checks that assume no faults began while the leader was still shutting down.
+/// - 57000643: a Java server left a partly written log file in place, which was later mistaken for a corrupt one.
+/// - 57026651: the simulator left a gap in a Java server's unsynced log.
+/// - 58003052: a server with a wiped disk became leader again, because its former followers still named it as leader.
 #[test]
 fn seeds_that_failed_once_pass() {
     for (name, seed) in [

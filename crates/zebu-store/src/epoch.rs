@@ -96,8 +96,8 @@ impl Store {
         if found != Some(current) {
             self.write_epoch(EpochFile::Current, current)?;
         }
-        // Remove any leftover `currentEpoch.tmp`, or a Java server could later adopt its epoch even though the data on
-        // disk belongs to a different one.
+        // Remove any leftover `currentEpoch.tmp`. A Java server could otherwise adopt the epoch in that file later,
+        // without having that epoch's history on disk.
         self.shared().remove_announcement()?;
         Ok(Epochs { accepted, current })
     }

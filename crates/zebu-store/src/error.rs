@@ -182,7 +182,7 @@ pub enum StoreError {
         path: PathBuf,
         /// The epoch in that file.
         found: Epoch,
-        /// The source of the later epoch that contradicts the file: either the log or `currentEpoch`.
+        /// Where the later epoch was found, for the error message: "the log" or "currentEpoch".
         reason: &'static str,
         /// The later epoch.
         wanted: Epoch,
@@ -244,7 +244,7 @@ const fn replacement(error: &StoreError) -> &'static str {
 pub struct LogDamage {
     /// The log file.
     pub path: PathBuf,
-    /// Offset of the first damaged byte.
+    /// Offset of the damaged record, or 0 if the problem is the file's header.
     pub offset: u64,
     /// Kind of damage.
     pub problem: LogProblem,

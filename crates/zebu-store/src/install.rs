@@ -40,7 +40,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the epoch of `zxid` if the file `currentEpoch` exists and contains an earlier epoch.
+    /// Returns the epoch that `currentEpoch` must be raised to when a snapshot at `zxid` is installed. Returns `None`
+    /// if the file is missing or its epoch is already high enough.
     fn newer_epoch(&self, zxid: Zxid) -> Result<Option<Epoch>, StoreError> {
         let current = self.read_epoch(EpochFile::Current)?;
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
@@ -54,9 +55,9 @@ impl Shared {
     /// always correct for the snapshot. If the fallback is also correct for the old history, this method removes the
     /// file. Otherwise it keeps the file and writes the snapshot's epoch to `currentEpoch.tmp` for Java ZooKeeper.
     ///
-    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server would use that
-    /// file only if it crashed again while receiving another leader's history. Java ZooKeeper's own temporary files
-    /// carry the same risk.
+    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. Java ZooKeeper reads that
+    /// file only if its data is from a later epoch than `currentEpoch`. That takes a second crash, while a Java server
+    /// is receiving another leader's history. Java ZooKeeper's own temporary files carry the same risk.
     fn leave_epoch_open(&self, epoch: Epoch) -> Result<(), StoreError> {
         let log = layout::list_logs(&*self.disk, &self.log_dir)?
             .pop()

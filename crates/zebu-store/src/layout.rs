@@ -14,9 +14,9 @@ pub(crate) const VERSION_DIR: &str = "version-2";
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 /// Suffix that Java ZooKeeper uses for incomplete files.
 const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
-/// Suffix that early versions of zebu (format 1) gave to files while writing them. Java ZooKeeper ignores the suffix.
-/// If such a snapshot is complete, a Java server may therefore have loaded it and logged more transactions on top of
-/// it.
+/// Suffix that early versions of zebu (format 1) gave to files while writing them. The suffix does not hide a snapshot
+/// from Java ZooKeeper. If the snapshot is complete, a Java server may have loaded it and logged more transactions on
+/// top of it.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
 /// Suffix that early versions of zebu (format 1) gave to a snapshot received from a leader. The snapshot kept this
 /// suffix until the older files had been removed.
@@ -26,7 +26,8 @@ pub(crate) const LOCK_FILE: &str = "zebu.lock";
 
 /// File that names the newest log file created by zebu. See `log/newest.rs`.
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
-/// File that names the log file recovery expects to find. See `log/newest.rs`.
+/// Marker file that holds the name of a log file. Recovery uses it to detect that this log file is missing. See
+/// `log/newest.rs`.
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
 /// Marker file that exists while the server is receiving its lost data from a leader. See `refill.rs`.
 pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
@@ -238,7 +239,8 @@ pub(crate) fn list_logs(disk: &dyn Disk, dir: &Path) -> Result<Vec<LogFile>, Sto
     Ok(files)
 }
 
-/// Lists the snapshot files in `dir`, newest first. Among files with the same zxid, those with a final name come first.
+/// Lists the snapshot files in `dir`, newest first. If several files have the same zxid, a regular name such as
+/// `snapshot.5` comes before a temporary name such as `snapshot.5.tmp`.
 ///
 /// # Errors
 /// If the directory cannot be read.

@@ -1,9 +1,11 @@
 //! Reads a range of transactions from the log on disk, for a learner that needs transactions no longer held in memory.
 //!
+//! This module returns a range only if the log proves that the range has no gap. Within an epoch, consecutive zxids are
+//! proof enough. Across an epoch change, the proof is a header field that only zebu writes. If a Java server wrote the
+//! log, the learner may therefore receive a snapshot although the log is complete.
+//!
 //! Source: `ZKDatabase.getProposalsFromTxnLog`. Java ZooKeeper sends all transactions in its files, even if there is a
-//! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846). This module returns a
-//! range only if the log proves that it has no gap. Where the epoch changes, only log files written by zebu prove
-//! this. If a Java server wrote the log, the learner may therefore receive a snapshot although the log is complete.
+//! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846).
 
 use zebu_proto::Zxid;
 
@@ -170,9 +172,9 @@ impl Store {
         }))
     }
 
-    /// Returns the maximum number of log bytes to send to a learner instead of a snapshot: the size of the newest
-    /// snapshot times `factor` (`zookeeper.snapshotSizeFactor`). If `factor` is 0, there is no limit. If it is
-    /// negative, the log on disk is never sent.
+    /// Returns how many bytes of the log a learner may be sent. A learner that needs more gets a snapshot instead. The
+    /// limit is `factor` (`zookeeper.snapshotSizeFactor`) multiplied by the size of the newest snapshot. A factor of 0
+    /// means no limit. Returns 0 if the factor is negative or there is no snapshot.
     ///
     /// # Errors
     /// If the disk fails.
@@ -244,8 +246,8 @@ mod tests {
         store
     }
 
-    /// Reads the transactions that follow `after`, one at a time. Returns the zxid just before the first transaction
-    /// read, and the zxids of all transactions read.
+    /// Reads the transactions that follow `after`, one at a time. Returns the reader's starting point and the zxids
+    /// that it read. The starting point is lower than `after` if no transaction has the zxid `after`.
     fn rest(store: &Store, after: i64, until: i64) -> Option<(i64, Vec<i64>)> {
         let mut reader = store.log_rest_reader(Zxid(after), Zxid(until)).unwrap()?;
         let before = reader.last().0;

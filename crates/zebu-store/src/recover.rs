@@ -61,7 +61,8 @@ pub trait RecoverySink {
     /// in the snapshot's file name.
     fn digest(&mut self, digest: SnapshotDigest);
 
-    /// Called once the snapshot is fully read and its checksums are verified. Not called if there is no snapshot.
+    /// Signals the end of the snapshot with the given zxid, so that the sink can check and finish its state. All
+    /// checksums have been verified by then. Not called if there is no snapshot.
     ///
     /// # Errors
     /// If the parts of the snapshot contradict each other. Recovery then tries an older snapshot.
@@ -123,8 +124,8 @@ pub struct Cut {
     pub path: PathBuf,
     /// Offset of the removed bytes in the log file, which is also the end of the preceding complete record.
     pub offset: u64,
-    /// Kind of damage. `None` for a file without a header, and for a partial write removed from between complete
-    /// records.
+    /// What was wrong with the incomplete record at the end of the file. `None` if the file had no header or no records
+    /// at all, or if the bytes were removed from the middle of the file.
     pub problem: Option<LogProblem>,
     /// File that contains a copy of the removed bytes. `None` if they were all zeros, or if the disk was full.
     pub kept: Option<PathBuf>,
@@ -195,8 +196,9 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest undamaged snapshot into `sink`. Returns any newer snapshots that failed to load. If every
-    /// snapshot is incomplete, returns all of them.
+    /// Loads the newest usable snapshot into `sink`, and returns the newer snapshots that failed to load. A snapshot
+    /// fails to load if it is incomplete (its write was interrupted) or damaged. If no snapshot loads, returns an error
+    /// if at least one is damaged, and otherwise returns the incomplete ones.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
@@ -246,10 +248,10 @@ impl Store {
     /// Checks that it is safe to treat a directory with no log and no usable snapshot as a new database. `unfinished`
     /// lists the directory's incomplete snapshots.
     ///
-    /// Usually, an incomplete snapshot comes from an interrupted server that still has its data in older files. This
-    /// directory has no older files, so the snapshot was the only copy of the data: either a partially copied backup,
-    /// or a leader's tree whose end was lost. (Java ZooKeeper refuses this only for compressed snapshots, and otherwise
-    /// starts with an empty database.)
+    /// An incomplete snapshot is usually harmless, because the server still has its data in older files. This directory
+    /// has no older files, so the snapshot was the only copy of the data. It may be a partly copied backup, or a
+    /// truncated snapshot from a leader. Zebu then refuses to start. Java ZooKeeper refuses only if the snapshot is
+    /// compressed, and otherwise starts with an empty database.
     ///
     /// Two kinds of incomplete snapshot are harmless here: the first snapshot of a new database, and a tree that a Java
     /// server was receiving from its first leader. In the second case the server never acknowledged the tree, so
@@ -269,10 +271,10 @@ impl Store {
         )
     }
 
-    /// Finishes an interrupted installation of `snapshot`, and returns the log files to replay. An early version of
-    /// zebu (format 1) received this snapshot from a leader, but stopped while deleting the older snapshots and logs.
-    /// If a Java server has since loaded the snapshot and logged more transactions, the log is kept. Otherwise, the old
-    /// log is deleted.
+    /// Handles a `snapshot` that an early version of zebu (format 1) left half installed, and returns the log files to
+    /// replay. That version received the snapshot from a leader, but stopped before it had deleted all older snapshots
+    /// and logs. This method deletes them now, unless a Java server has since loaded the snapshot and logged more
+    /// transactions.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -344,8 +346,8 @@ impl Store {
         Ok(tails)
     }
 
-    /// Removes from the log files the partial writes that a Java server left when its disk was full. Recovery skips
-    /// them, but Java ZooKeeper and zebu's normal log reader would stop at the first one.
+    /// Rewrites the log files without the partial writes that a Java server left when its disk was full. Recovery can
+    /// skip a partial write, but Java ZooKeeper and zebu's normal log reader cannot read past one.
     fn rejoin(&self, log: &LogIterator, rejoined: &mut Vec<Cut>) -> Result<(), StoreError> {
         let disk = &*self.shared().disk;
         for (file, parts) in log.skipped() {
@@ -403,12 +405,12 @@ impl Store {
         Ok(())
     }
 
-    /// Repairs the end of the last log file that zebu wrote, in the case where a Java server has since written a newer
-    /// log file.
+    /// Repairs the end of the last log file that zebu wrote. Used when a Java server has since started a newer log
+    /// file.
     ///
-    /// A power failure may have left a gap in the file's last batch, which Java ZooKeeper takes for the end of the file.
-    /// Zebu tolerates such a gap only while `zebu.newest-log` names the file, so the gap must be removed before the next
-    /// log file is created.
+    /// A power failure may have left a gap in the file's last batch. Java ZooKeeper stops reading the file at that gap.
+    /// Zebu tolerates the gap only while `zebu.newest-log` names the file, so the gap must be removed before zebu
+    /// creates its next log file.
     fn repair_overtaken(&self, file: &LogFile, rules: ReadRules) -> Result<Option<Cut>, StoreError> {
         let find_end = || {
             let mut reader = LogFileReader::open(&*self.shared().disk, file.clone(), rules)?;
@@ -501,8 +503,8 @@ impl Store {
             let marked = shared.disk.exists(&marker)?;
             if marked {
                 shared.disk.remove(&marker)?;
-                // The removal must be durable. If the marker reappeared after a crash, it would permit a new database
-                // on a disk that was emptied by accident.
+                // Sync the directory so that the `initialize` file cannot reappear after a crash. If it did, and the
+                // data were later deleted by accident, the server would start a new, empty database.
                 shared.disk.sync_dir(&self.options().log_dir)?;
             }
             Ok(marked)
@@ -580,18 +582,18 @@ impl Lost {
     /// overwritten. A Java server does this after receiving a leader's tree: if no transaction arrives before its next
     /// snapshot, it reuses the same file.
     ///
-    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A Java server uses such zxids for
-    /// two kinds of snapshot: its leader's tree, which may contain transactions missing from the log, and its own
-    /// complete history. Such a snapshot therefore counts as data loss if it is damaged, but not if it is merely
-    /// incomplete.
+    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A Java server may have received a
+    /// snapshot with such a zxid from its leader, in which case the log may lack its transactions. Or the server may
+    /// have taken the snapshot itself, in which case the log has them all. The file name does not show which. Recovery
+    /// counts such a snapshot as data loss if it is damaged, but not if it is merely incomplete.
     fn is_missed(&self, last: Zxid) -> bool {
         !self.is_unfinished || (self.zxid.counter() != 0 && self.zxid < last)
     }
 }
 
-/// Replays the log and returns its last transaction. `lost` lists the snapshots that failed to load, and this function
-/// fails if their transactions are missing from the log. That can happen if a snapshot was written before its
-/// transactions were logged, or was received from a leader.
+/// Passes the transactions after `base` to `sink`, and returns the last zxid. `lost` lists the snapshots that failed to
+/// load. Returns an error if the log lacks their transactions. That can happen if a snapshot came from a leader, or was
+/// written before its transactions were logged.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,
@@ -615,8 +617,9 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // A snapshot that failed to load is not needed if its zxid appears in the log, or if the log proves that no
-        // transaction ever had that zxid.
+        // Once replay reaches the zxid of a snapshot that failed to load, the log has supplied all the data in that
+        // snapshot. The snapshot's zxid may also fall between two transactions, for example at the start of an epoch.
+        // In that case, the log must prove that nothing is missing between the two.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

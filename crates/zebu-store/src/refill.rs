@@ -14,8 +14,9 @@ use crate::layout::REFILLING_FILE;
 use crate::{EpochFile, Store, StoreError};
 
 impl Store {
-    /// Durably records that this server is receiving its lost data from the leader of `epoch`. Pass `None` once the
-    /// data is complete. Until then, [`Store::recover`] reports the data as untrustworthy.
+    /// Durably records that this server has lost its data, and that the leader of `epoch` is now sending a full copy.
+    /// Pass `None` once the copy is complete. Until then, [`Store::recover`] reports the data as untrustworthy, unless
+    /// `db.autocreate` or the `initialize` file allows a new database.
     ///
     /// # Errors
     /// If the disk fails.
@@ -28,9 +29,10 @@ impl Store {
         }
     }
 
-    /// Returns whether the `zebu.refilling` marker file is still in effect. The marker shows that the server was
-    /// interrupted while receiving its lost data from a leader. Deletes the marker and returns `false` if it is out of
-    /// date, or if the operator has declared the data trustworthy (`is_vouched_for`).
+    /// Returns whether the server stopped before a leader had finished restoring its lost data, as shown by the marker
+    /// file `zebu.refilling`. Deletes the marker and returns `false` in two cases: the server has since joined a later
+    /// epoch, or `is_vouched_for` is set. The caller sets it if `db.autocreate` or the `initialize` file allows a new
+    /// database.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

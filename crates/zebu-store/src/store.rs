@@ -35,8 +35,8 @@ pub(crate) struct Shared {
     /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
     /// them again.
     trusted: Mutex<BTreeSet<PathBuf>>,
-    /// First transaction of the log file named in `zebu.expected-log`, or `None` if no log file is required. The lock
-    /// also serializes writes to `zebu.expected-log`.
+    /// First zxid of the log file named in `zebu.expected-log`, or `None` if no log file is required. Hold this mutex
+    /// while changing `zebu.expected-log`.
     expected_log: Mutex<Option<Zxid>>,
     locks: Vec<Box<dyn DiskLock>>,
 }
@@ -91,8 +91,9 @@ impl Store {
         Ok((store, UnsyncedDirs { disk, dirs }))
     }
 
-    /// Opens the store. If `unsynced` is given, adds the store's directories to that list instead of syncing their
-    /// parents.
+    /// Opens the store. Normally this syncs the parents of the store's directories, so that the directories survive a
+    /// power failure. If `unsynced` is given, the directories are added to that list instead, for the caller to sync
+    /// later.
     fn open_with(
         disk: Arc<dyn Disk>,
         options: StoreOptions,

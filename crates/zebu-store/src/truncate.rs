@@ -13,16 +13,16 @@ use crate::snapshot;
 use crate::{LogFile, LogProblem, SnapshotFile, Store, StoreError};
 
 impl Store {
-    /// Removes all transactions after `to` from the log, and the snapshots that contain any of them. Returns the last
-    /// remaining transaction. This is `to`, or an earlier transaction if `to` is not in this history.
+    /// Removes all transactions after `to` from the log. Also deletes every snapshot that contains such a transaction.
+    /// Returns the last remaining transaction: `to`, or an earlier one if `to` is not in this history.
     ///
     /// Must not be called while a [`crate::LogWriter`] is in use. Invalidates any state loaded earlier by
     /// [`Store::recover`]. A crash during this call may leave some transactions after `to`, but never a gap.
     ///
     /// # Errors
     /// [`StoreError::TruncateImpossible`] if there is no intact snapshot at or before `to`, or if some transactions up
-    /// to `to` exist only in a later snapshot and not in the log. Nothing is changed in either case. Fails like
-    /// [`Store::recover`] if the log is damaged or the disk fails.
+    /// to `to` exist only in a later snapshot and not in the log. Nothing is changed in either case. A damaged log or a
+    /// disk failure causes the same errors as in [`Store::recover`].
     pub fn truncate_log(&self, to: Zxid) -> Result<Zxid, StoreError> {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
@@ -88,8 +88,9 @@ impl Store {
         })
     }
 
-    /// Returns the last logged transaction at or before `to`, and the first one after `to`. The first value is `base`
-    /// if the log has no transaction between `base` and `to`.
+    /// Finds the logged transactions on either side of the truncation point `to`: the last one at or before it, and the
+    /// first one after it. The search starts at `base`, the zxid of the snapshot being kept. The first value is `base`
+    /// if the log has nothing from there up to `to`.
     fn around(&self, to: Zxid, base: Zxid) -> Result<(Zxid, Option<Zxid>), StoreError> {
         let mut log = self.log_after(base)?;
         let mut last = base;
@@ -98,8 +99,9 @@ impl Store {
                 Ok(Some(record)) => record.zxid,
                 Ok(None) => return Ok((last, None)),
                 Err(StoreError::Log(damage)) => match damage.problem {
-                    // A gap that ends after `to` is not an error. A snapshot received from a leader contains
-                    // transactions that the older log files lack.
+                    // The log may have a gap where the server caught up with a snapshot from its leader. That is not an
+                    // error if the log resumes after the truncation point, because everything from there on is to be
+                    // removed.
                     LogProblem::Gap(next) if next > to => next,
                     _ => return Err(StoreError::Log(damage)),
                 },

@@ -75,7 +75,7 @@ pub enum Request {
         /// Required data version; −1 for any.
         version: i32,
     },
-    /// Sets an ACL that grants all permissions to everyone, plus an explicit read permission to one user.
+    /// Sets an ACL with two entries: one lets `user` read, and the other grants everyone all permissions.
     SetAcl {
         /// Path.
         path: String,
@@ -186,7 +186,7 @@ fn data_of(value: &str) -> Option<Vec<u8>> {
 }
 
 /// Converts node data to the short form that is recorded in the history, by removing the trailing dots used as padding.
-/// Data in an unexpected format becomes a string that differs from every value that requests write.
+/// Data with the wrong amount of padding is kept in full, so that it does not match any written value.
 fn value_of(data: Option<Vec<u8>>) -> String {
     let Some(data) = data else { return NULL.to_owned() };
     let text = String::from_utf8_lossy(&data).into_owned();
@@ -204,8 +204,8 @@ fn acl_of(user: &str) -> Vec<Acl> {
     acl
 }
 
-/// Returns the user named in an ACL that a test client set, or an empty string for the default ACL. For an unexpected
-/// ACL, returns a string that differs from every user name that requests use.
+/// Returns the user named in an ACL that a test client set, or an empty string for the default ACL. Any other ACL is
+/// returned in its debug format, which cannot match a real user name.
 fn user_of(acl: &[Acl]) -> String {
     match acl {
         [user, _] if acl_of(&user.id) == acl => user.id.clone(),

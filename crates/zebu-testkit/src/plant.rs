@@ -332,7 +332,7 @@ fn take_out(record: &mut Record, name: &str) -> bool {
     true
 }
 
-/// Adds a deleted child to a child list, and reverts the effect of its deletion on the Stat.
+/// Edits a child list reply as if the child `name` had not been deleted: adds the name, and adjusts the Stat to match.
 fn put_back(record: &mut Record, name: &str) -> Option<()> {
     let (names, stat) = list(record)?;
     names.push(name.to_owned());
@@ -421,8 +421,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // Nodes known to have held the lock. Each maps to the zxid at which the node's session first read the lock queue
-    // and saw that it held the lock.
+    // The queue nodes that have held the lock so far, each with the zxid at which its session first saw it at the head
+    // of the queue.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

@@ -30,7 +30,7 @@ impl Random {
         self.next_u64() % bound
     }
 
-    /// Returns `true` with a probability of 1 in `times`.
+    /// Returns `true` at random. For example, `once_in(4)` is true a quarter of the time.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

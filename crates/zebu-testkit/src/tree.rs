@@ -13,8 +13,8 @@ const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Reply timeout. An idle server replies much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The node that holds the server list. Until the list first changes, the node's Stat contains each server's own start
-/// time, so it can differ between servers.
+/// The node that holds the server list. Its Stat is not compared, because it can differ between servers: until the list
+/// first changes, each server puts its own start time there.
 const CONFIG: &str = "/zookeeper/config";
 
 /// A node as seen by a client.

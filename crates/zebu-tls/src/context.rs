@@ -28,7 +28,8 @@ use crate::{
     Validity,
 };
 
-/// Maximum number of servers for which a warning is logged when their certificate does not match their host name.
+/// Limit on warnings about a certificate that does not match the server's host name. Each server is reported once, up
+/// to this many servers.
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
@@ -43,7 +44,7 @@ pub enum Use {
     Accept,
     /// Connects to servers.
     Connect,
-    /// Accepts connections, and connects to other servers.
+    /// The context is used for both incoming and outgoing connections.
     Both,
 }
 

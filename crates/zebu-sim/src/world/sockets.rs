@@ -32,7 +32,7 @@ pub(super) enum ToServer {
 }
 
 impl World {
-    /// Connects a client to a server. Returns `None` if the server does not respond.
+    /// Connects a client to a server. Returns `None` if the server is not running.
     pub(super) fn open_line(&mut self, client: usize, index: usize, request: PendingConnect) -> Option<ConnId> {
         self.servers[index].process.as_ref()?;
         self.serial += 1;

@@ -110,8 +110,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // A simulated operator's action may run the protocol code while the server is still busy. Never move
-        // `busy_until` back, or later messages would overtake those already waiting.
+        // Events for a busy server wait until `busy_until`, but a simulated operator calls the server directly, even
+        // while it is busy. Such a call must not lower `busy_until`, or new messages would overtake the waiting ones.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps.drain(..) {

@@ -15,9 +15,10 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// Simulates a leader that starts sending new proposals to a learner too late. Set when the leader begins to
-    /// synchronize the learner. Holds the sequence number of that call into the protocol code, and a deadline. Later
-    /// calls send no transactions to this learner until the deadline.
+    /// State for `Bug::RegisteredLate`, where a leader drops new transactions for a learner for a while after it starts
+    /// to synchronize that learner. The first value is `World::acts` at that start, and identifies the packets that
+    /// belong to the synchronization itself. The second value is the time until which all other transactions are
+    /// dropped.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -70,8 +71,8 @@ impl World {
         }
     }
 
-    /// Returns whether the learner sends this packet to its leader. With an injected fault, a session revalidation
-    /// request is dropped instead, and the learner gets a forged reply saying that the session is valid.
+    /// Applies `Bug::SessionsUnasked` to a packet from a learner to its leader. The fault drops a request to revalidate
+    /// a session, and forges a reply saying that the session is valid. Returns `false` if the packet must not be sent.
     pub(super) fn filter_to_leader(&mut self, side: Side, id: LearnerId, packet: &Packet) -> bool {
         if self.plan.bug != Some(Bug::SessionsUnasked) || packet.kind() != Some(PacketType::Revalidate) {
             return true;
@@ -85,8 +86,8 @@ impl World {
         false
     }
 
-    /// Gives a fault injected into the leader a chance to drop a learner's message. Returns whether the leader should
-    /// still process the message.
+    /// Applies the leader's injected fault, if any, to a message from a learner. Returns `false` if the message must be
+    /// dropped.
     pub(super) fn filter_from_learner(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
         let bug = self.plan.bug;
         let Some(link) = self.conns.get_mut(&id) else {
@@ -97,8 +98,8 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The leader treats this message as the acknowledgement of `NEWLEADER`. If it really acknowledged a
-                    // single transaction, the leader will ignore the real `NEWLEADER` acknowledgement when it arrives.
+                    // The faulty leader assumes that a learner's first ack is for `NEWLEADER`. If the first ack is for
+                    // a transaction instead (its zxid counter is not 0), drop the `NEWLEADER` ack that arrives later.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
                 return zxid.counter() != 0 || !link.wrong.is_history_over;
@@ -108,8 +109,8 @@ impl World {
         true
     }
 
-    /// Gives a fault injected into the learner a chance to change or drop the leader's message. Returns whether the
-    /// learner should still process the message.
+    /// Applies the learner's injected fault, if any, to a message from the leader. The fault may change the message.
+    /// Returns `false` if the message must be dropped.
     pub(super) fn filter_from_leader(
         &mut self,
         id: LearnerId,

@@ -145,8 +145,8 @@ fn the_target_of_a_truncation_is_not_there() {
 }
 
 /// A leader logs the first transaction of its epoch, but no other server receives it. The leader then restarts as a
-/// Java server. Its log contains no committed transaction to truncate back to, because either nothing was committed or
-/// it received the committed transactions in a snapshot.
+/// Java server, and must discard that transaction. Its log has no earlier transaction to truncate back to. In one case,
+/// nothing had been committed yet. In the other case, the committed transactions are only in a snapshot.
 #[test]
 fn a_java_server_never_keeps_what_it_logged_alone() {
     for has_snapshot in [false, true] {
@@ -293,9 +293,10 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
-/// A server accepts a high epoch from a would-be leader, which then crashes. The server's disk is wiped, so it forgets
-/// that epoch. It must not count toward the quorum for a new epoch. Otherwise, the next leader could start a lower
-/// epoch, and then lose the following election to the server that crashed.
+/// A server with a wiped disk must not count toward the quorum that accepts a new epoch. Here, `wiped` accepts a high
+/// epoch from `candidate`, which crashes before it can lead. `wiped` then loses its disk and forgets that epoch. If
+/// `wiped` counted, the next leader could start a lower epoch, and `candidate` could later beat that leader in an
+/// election.
 #[test]
 fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -318,7 +319,8 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             [follower, leader]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
-            // Only `witness` still remembers the candidate's epoch. It votes for `leader`, but cannot connect to it.
+            // Of the running servers, only `witness` remembers the high epoch that `candidate` proposed. Let `witness`
+            // help elect `leader`, and then block it so that `leader` does not learn of that epoch.
             until_elected(&mut ensemble, leader)?;
             ensemble.block(witness, leader);
             ensemble.start(wiped)?;
@@ -366,8 +368,9 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.unblock();
             (0..3).try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);
-            // The old leader votes for the new one. With some seeds, it accepts the new epoch but never receives the
-            // history.
+            // The old leader votes for the new leader. The link between them is then blocked after a delay that depends
+            // on the seed. In some runs, the old leader has accepted the new epoch by then, but has not received the
+            // new history.
             until_elected(&mut ensemble, new)?;
             ensemble.run_for(20 + seed % 10 * 5)?;
             ensemble.block(new, old);

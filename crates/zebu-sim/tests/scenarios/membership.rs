@@ -21,8 +21,8 @@ enum Failing {
     Leader,
     Joiner,
     Majority,
-    /// The server that fails is one that is saving the new configuration. It loses power after the given number of save
-    /// steps.
+    /// A server loses power while it saves the new configuration. The value is the number of save steps that succeed
+    /// first.
     Keeper(u64),
 }
 

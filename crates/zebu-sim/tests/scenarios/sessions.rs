@@ -152,8 +152,9 @@ fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
             let client = ensemble.client((leader + 1) % 3, 30_000);
             ensemble.until_connected(client)?;
             let session = ensemble.session(client);
-            // Pause the leader so that it reads all of the following requests in one batch. It then refuses the closed
-            // session and replies to the reading client at the same time.
+            // Pause the leader so that three requests reach it in one batch: `client` closes its session, `client`
+            // reconnects, and `reader` reads a node. The leader then refuses the reconnection and answers the read in
+            // the same step.
             ensemble.pause(leader, 40);
             ensemble.ask(client, &[Op::Close]);
             ensemble.run_for(15)?;

@@ -121,8 +121,9 @@ fn groups_and_a_server_without_weight() {
             assert_ne!(leader, 2);
             write(&mut ensemble, leader, 2)?;
             ensemble.crash(leader, true);
-            // The first group has a total weight of two. One of its two voters with non-zero weight is down, so the
-            // group has no majority. A quorum now requires both of the other groups.
+            // A quorum needs a majority of the weight in two of the three groups, so it survives any single crash. For
+            // example, if a server with weight 1 in the first group crashes, that group has no majority, but the other
+            // two groups do.
             let next = ensemble.leader_except(Some(leader))?;
             write(&mut ensemble, next, 1)?;
             ensemble.start(leader)?;
@@ -238,8 +239,8 @@ fn a_follower_is_slow_to_take_a_history_over() {
             ensemble.crash(slow, false);
             write(&mut ensemble, leader, 20)?;
             ensemble.start(slow)?;
-            // Depending on the seed, the follower is paused during the election, while the servers agree on the new
-            // epoch, or during synchronization.
+            // The seed decides which phase of rejoining the pause interrupts: finding the leader, accepting its epoch,
+            // or synchronizing.
             ensemble.run_for(5 * seed)?;
             ensemble.pause(slow, pause_ms);
             for _ in 0..30 {

@@ -38,8 +38,8 @@ pub(crate) enum FileEnd {
 }
 
 impl FileEnd {
-    /// Returns where the log file ends after `bytes` bytes have been removed from the middle of it. The result does not
-    /// include the start offset of the last batch.
+    /// Adjusts the end offset after `bytes` bytes have been cut out of the middle of the log file. `batch_start` is
+    /// reset to `None`.
     pub(crate) const fn after_removing(self, bytes: u64) -> Self {
         match self {
             Self::NoHeader => self,
@@ -75,8 +75,9 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // If `zebu.newest-log` is missing, we cannot tell which log file should end with a flush mark (zebu's batch
-        // trailer). In a file without that trailer, unwritten sectors between records are then treated as damage.
+        // `zebu.newest-log` names the log file that is known to have a flush mark, the trailer that zebu writes after
+        // each batch. If both `zebu.newest-log` and the trailer are missing, the reader treats unwritten sectors
+        // between records as damage instead of an interrupted write.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -294,9 +295,9 @@ impl LogFileReader {
         }))
     }
 
-    /// Skips the partial write that a Java server left at `offset`. Does so only if `ReadRules::rejoins` is set and the
-    /// next complete record has the expected zxid. Zxids within an epoch are consecutive, so no transaction can be lost
-    /// this way.
+    /// Skips a partial write that a Java server left at `offset`, and returns whether it did. Only recovery enables
+    /// this, through `ReadRules::rejoins`. The next complete record must have the next consecutive zxid, which proves
+    /// that no transaction is lost.
     fn rejoin(&mut self, offset: u64) -> Result<bool, StoreError> {
         let is_java =
             self.rules.marked != Some(self.log.first) && self.mark_before(self.end_of_data(offset)?)?.is_none();
@@ -318,8 +319,8 @@ impl LogFileReader {
         Ok(true)
     }
 
-    /// Determines whether the invalid record at `offset` could have been caused by an interrupted write. An intact
-    /// record would occupy `whole` bytes.
+    /// Decides whether the invalid record at `offset` is an interrupted write or damage. `whole` is the size in bytes
+    /// that the record would have if it were intact.
     ///
     /// # Errors
     /// If the record was damaged after it was synced.
@@ -366,8 +367,8 @@ impl LogFileReader {
         let mut window = Vec::new();
         let mut start = offset + 1;
         while start < self.len {
-            // Read twice as many bytes as the scan advances on each iteration. The checksum, length and zxid of any
-            // record being examined then always fit in the buffer.
+            // Each iteration scans `READ_BYTES` bytes but reads twice that amount. A record that starts near the end of
+            // the scanned part then still has its checksum, length and zxid in the buffer.
             window.resize(2 * READ_BYTES, 0);
             let mut count = 0;
             while count < window.len() {
@@ -489,8 +490,7 @@ impl LogFileReader {
                 return Ok(end);
             };
             at = data;
-            // Allocate the buffer lazily, and no larger than the rest of the file. Usually there is no data after
-            // `from`, so this line is not reached.
+            // Allocate the buffer only once there is data to read, and make it no larger than the rest of the file.
             let left = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
             chunk.resize(left.clamp(1, READ_BYTES), 0);
             let count = self.read_some(&mut chunk, at)?;

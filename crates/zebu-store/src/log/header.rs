@@ -9,11 +9,13 @@
 //! Java ZooKeeper always writes the database id 0, and no server reads it. Zebu uses this field for the zxid of the
 //! last transaction before the file. The zxid is stored as its bitwise complement, so that the value is never 0.
 //!
-//! Zxids alone cannot reveal transactions missing at the end of an epoch. Such gaps do occur: a Java server that
-//! receives its leader's tree keeps its old log, and may even append to the same file. The only other evidence of the
-//! gap is the snapshot of that tree, which a purge may remove. The zxid in the header proves that nothing is missing
-//! between two files. It also shows that the file was written by [`super::LogWriter`], which leaves no gaps within a
-//! file.
+//! This field is needed because zxids cannot reveal transactions missing at the end of an epoch: the next epoch starts
+//! at counter 1 either way. Such gaps do occur. A Java server that catches up with a snapshot from its leader keeps its
+//! old log, and may even append to the same file. Once a purge has removed that snapshot, nothing shows that the log
+//! has a gap.
+//!
+//! The zxid in the header proves that nothing is missing between two files. It also shows that the file was written by
+//! [`super::LogWriter`], which leaves no gaps within a file.
 
 use zebu_proto::Zxid;
 

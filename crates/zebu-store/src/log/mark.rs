@@ -66,10 +66,10 @@ impl Mark {
 }
 
 /// Returns whether at least one sector of the record at `offset` was never written. Such a sector still contains zeros,
-/// or the trailer (flush mark) of the previous batch. `bytes` begin at `offset` and extend to the end of the record's
-/// last sector.
+/// or the previous batch's trailer (the flush mark). `bytes` holds the file's contents from `offset` to the end of the
+/// record's last sector.
 ///
-/// A few flipped bits are not mistaken for an unwritten sector.
+/// A record with just a few flipped bits does not match these patterns, so it still counts as damage.
 pub(super) fn sector_missing(bytes: &[u8], offset: u64) -> bool {
     let room = SECTOR_BYTES - offset % SECTOR_BYTES;
     let room = usize::try_from(room).unwrap_or(usize::MAX).min(bytes.len());

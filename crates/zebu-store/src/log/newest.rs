@@ -8,11 +8,12 @@
 //! `zebu.newest-log` indicates that the log file has flush marks (`mark.rs`). It holds only the file name, because
 //! early versions of zebu (format 1) also read it and accept nothing else.
 //!
-//! `zebu.expected-log` shows that the log file must exist, because it contained acknowledged transactions. If the log
-//! file were deleted, nothing else on disk would show that these transactions are missing. `zebu.expected-log` is
-//! stored with the snapshots, because the whole log directory may be missing, for example if its disk is not mounted.
-//! It does not contain the path of the log directory, so `dataLogDir` can be moved together with the logs. Zebu removes
-//! `zebu.expected-log` before it removes the log file itself.
+//! `zebu.expected-log` lets recovery detect a deleted log file. The file may have held acknowledged transactions, and
+//! nothing else on disk would show that they are missing. When zebu deletes the log file on purpose, it removes the
+//! marker first.
+//!
+//! The marker is stored with the snapshots, because the whole log directory may be missing, for example if its disk is
+//! not mounted. It does not contain the path of the log directory, so `dataLogDir` can be moved together with the logs.
 //!
 //! A Java server may remove the log file when its leader asks it to truncate, without updating `zebu.expected-log`.
 //! However, it accepts the leader's epoch first, so `acceptedEpoch` no longer matches the marker's second line and
@@ -58,8 +59,9 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First zxid in the required log file.
     first: Zxid,
-    /// The epoch that the `acceptedEpoch` file held when `zebu.expected-log` was written. If `acceptedEpoch` changes,
-    /// recovery no longer requires the log file to exist.
+    /// Value of `acceptedEpoch` when `zebu.expected-log` was written. If the server has since accepted another epoch,
+    /// the new leader may have ordered a truncation that deleted the log file. Recovery then ignores
+    /// `zebu.expected-log`.
     accepted: Option<Epoch>,
 }
 
@@ -91,14 +93,14 @@ impl Shared {
         )
     }
 
-    /// Records in `zebu.expected-log` that the log file starting at `first` must exist from now on. The log file's
-    /// first transactions must already be durable.
+    /// Writes the name of the log file that starts at zxid `first` to `zebu.expected-log`, so that recovery notices if
+    /// the log file goes missing. The log file's first transactions must already be durable.
     pub(super) fn expect_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_expected(&mut self.expected_log(), first, Self::write_whole)
     }
 
-    /// Removes `zebu.expected-log` if it names a log file whose first transaction is `first` or later. Call this before
-    /// removing such log files.
+    /// Prepares for deleting the log files that start at or after zxid `first`. Removes `zebu.expected-log` if it names
+    /// one of them.
     pub(crate) fn expect_no_log(&self, first: Zxid) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         if expected.take_if(|newest| *newest >= first).is_none() {
@@ -107,9 +109,10 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Copies the epoch in `acceptedEpoch` to the second line of `zebu.expected-log`. Call this once the server has
-    /// synchronized with that epoch's leader, because neither zebu nor a Java server will truncate the log for that
-    /// leader afterwards. The caller must sync the directory.
+    /// Updates the epoch in `zebu.expected-log` to match `acceptedEpoch`. Recovery ignores the marker while the two
+    /// differ, because a new leader may order a truncation that deletes the log file. Call this once the server has
+    /// synchronized with that leader: from then on, neither zebu nor a Java server truncates the log in this epoch. The
+    /// caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {
@@ -138,8 +141,9 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the first zxid of the log file that must exist according to `zebu.expected-log`. Returns `None` if
-    /// `zebu.expected-log` is missing or invalid, or if `acceptedEpoch` has changed since it was written.
+    /// Returns the first zxid of the log file named in `zebu.expected-log`. Returns `None` if the marker is missing,
+    /// invalid or out of date. It is out of date if `acceptedEpoch` has changed, because a new leader may have ordered
+    /// a truncation that deleted the log file.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {
@@ -162,9 +166,9 @@ impl Shared {
     /// Returns an error if the newest log file is missing and no snapshot contains its transactions, because
     /// acknowledged transactions are then lost. `base` is the zxid of the newest snapshot.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // Once a snapshot has begun, the log switches to a new file at the first write whose transactions are all newer
-        // than the snapshot. A snapshot therefore includes the transactions of every log file started before it. The
-        // only possible exceptions are the last few, which were being written when the snapshot began.
+        // A log file that starts at or before the snapshot's zxid is not required. The log switches to a new file after
+        // each snapshot, so the snapshot includes the old file's transactions. There is one possible exception: a batch
+        // that was being written when the snapshot began may add a few newer transactions to the old file.
         let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
         match self.noted_log()?.filter(|first| !is_replaced(first)) {
             None => Ok(()),

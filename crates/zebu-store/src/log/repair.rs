@@ -47,7 +47,7 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
 pub(crate) fn make_writable(disk: &dyn Disk, reader: &LogFileReader) -> Result<(), StoreError> {
     match disk.open_writable(&reader.log().path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => cut_out(disk, reader, &[]),
-        // Ignore errors other than a denied permission. The caller will get them when it writes to the file.
+        // Only a permission error needs the copy. Any other error will occur again when the caller writes to the file.
         _ => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ use zebu_proto::Zxid;
 /// would not notice at startup if the file were missing.
 #[derive(Debug, Default)]
 pub struct LogRolls {
-    /// The last zxid of each snapshot for which the log has not yet rolled over to a new file.
+    /// Pending rollovers. Each entry is the last zxid of a snapshot, and the new log file must start after that zxid.
     after: Vec<Zxid>,
 }
 
@@ -20,9 +20,9 @@ impl LogRolls {
         self.after.push(last);
     }
 
-    /// Returns whether the log must roll over before transaction `next` is logged, in which case the caller must call
-    /// [`LogWriter::roll`](crate::LogWriter::roll). A rollover is due once for any snapshots that end before `next`;
-    /// this method removes them from the list.
+    /// Returns whether transaction `next` must go into a new log file, because a snapshot ends before it. If so, the
+    /// caller must call [`LogWriter::roll`](crate::LogWriter::roll). This method forgets all such snapshots, so each
+    /// causes at most one rollover.
     pub fn take_due(&mut self, next: Zxid) -> bool {
         let count = self.after.len();
         self.after.retain(|last| *last >= next);

@@ -66,12 +66,12 @@ struct OpenLog {
     synced: u64,
     /// File length, including preallocated space.
     size: u64,
-    /// Offset up to which the file's blocks have been written, with records or zeros.
+    /// End of the part of the file that has been filled with records or zeros.
     zeroed: u64,
     /// Whether anything was written since the last sync.
     dirty: bool,
-    /// First zxid in the log file, until the file's name has been written to `zebu.expected-log`. The first flush does
-    /// that and sets this field to `None`.
+    /// The log file's first zxid. The first flush uses it to record the file's name in `zebu.expected-log`, and then
+    /// sets this field to `None`.
     unnoted: Option<Zxid>,
 }
 
@@ -146,7 +146,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Flushes and closes the file. The next append starts a new file. Called before a snapshot is taken.
+    /// Flushes and closes the file. The next append starts a new file. `LogRolls` decides when the server calls this
+    /// after a snapshot.
     ///
     /// # Errors
     /// Same as [`LogWriter::flush`].

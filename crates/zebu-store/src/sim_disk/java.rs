@@ -131,7 +131,8 @@ fn load_snapshot(
     Ok(None)
 }
 
-/// Applies the transactions after `base`. Returns the last one.
+/// Passes the logged transactions after zxid `base` to `sink`. Returns the zxid of the last transaction, or `base` if
+/// there are none.
 fn replay(disk: &SimDisk, files: &[(Zxid, PathBuf)], base: Zxid, sink: &mut dyn RecoverySink) -> Result<Zxid, Refusal> {
     let mut last = base;
     let start = files.iter().rposition(|(first, _)| *first <= base).unwrap_or(0);

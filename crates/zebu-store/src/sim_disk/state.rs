@@ -289,8 +289,8 @@ impl State {
         let tear = self.tear;
         if let Some(inode) = self.inodes.get_mut(&inode) {
             match fault {
-                // Make only the changes since the last sync durable. Data that an earlier, failed sync discarded stays
-                // lost.
+                // A successful sync writes only the pending changes. It does not bring back data that an earlier failed
+                // sync discarded.
                 None => {
                     for change in std::mem::take(&mut inode.changes) {
                         change.apply(&mut inode.durable);
@@ -411,7 +411,8 @@ impl State {
         self.name_changes.push(change);
     }
 
-    /// Makes the first `count` pending directory changes (creations, renames and removals) that match `chosen` durable.
+    /// Persists pending directory changes (creations, renames and removals), oldest first. Considers only the changes
+    /// that `chosen` accepts, and stops after `count` of them.
     fn keep_names(&mut self, mut count: u64, chosen: impl Fn(&NameChange) -> bool) {
         let mut left = Vec::new();
         for change in std::mem::take(&mut self.name_changes) {
@@ -481,9 +482,9 @@ impl Change {
         }
     }
 
-    /// Rounds a write out to sector boundaries, because a disk writes only whole sectors. As a side effect, this
-    /// restores bytes in those sectors that an earlier failed sync discarded. `data` is the file's contents after the
-    /// write.
+    /// Extends a write to sector boundaries, because a disk writes only whole sectors. The extra bytes come from
+    /// `data`, the file's contents after the write. If a failed sync had discarded some of those bytes, they are
+    /// therefore written again.
     fn in_whole_sectors(self, data: &[u8]) -> Self {
         let Self::Write { offset, bytes } = self else {
             return self;

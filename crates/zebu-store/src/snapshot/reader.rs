@@ -48,8 +48,9 @@ pub(crate) fn looks_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> Result<bo
     })
 }
 
-/// Returns whether `snapshot` failed to load with `error` because writing it was interrupted. Applies only to
-/// compressed snapshots, because [`looks_whole`] does not check how those end.
+/// Returns whether the load error `error` means that a compressed snapshot is truncated rather than damaged. Always
+/// returns `false` for an uncompressed snapshot, because [`looks_whole`] detects truncation in those before they are
+/// loaded.
 pub(crate) fn is_cut_short(disk: &dyn Disk, snapshot: &SnapshotFile, error: &StoreError) -> bool {
     let StoreError::Snapshot { problem, .. } = error else {
         return false;

@@ -49,8 +49,8 @@ fn a_missing_file_at_the_end_is_refused() {
     bench.remove("log.6");
     assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(9));
 
-    // `acceptedEpoch` has changed, so a Java server may have truncated the log at a new leader's request. The missing
-    // log file is therefore not an error.
+    // The server has accepted a new leader's epoch. That leader may have ordered a Java server to truncate its log,
+    // which can delete a whole file. The missing log file is therefore not an error.
     let bench = written();
     bench.put("acceptedEpoch", b"4");
     bench.remove("log.6");
@@ -96,8 +96,9 @@ fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     };
     let error = unfinished(&[2 * EPOCH + 1, 2 * EPOCH + 2]).unwrap_err();
     assert!(matches!(error, StoreError::SnapshotLost { .. }), "{error}");
-    // Recovery succeeds despite the incomplete snapshot in two cases. If the log ends before the snapshot's zxid, the
-    // missing transactions may never have reached the disk. If the log contains that zxid, nothing is missing.
+    // An incomplete snapshot does not prove data loss in the next two cases. In the first, the log ends before the
+    // snapshot's zxid, so the server may have crashed before it stored the later transactions at all. In the second,
+    // the log covers the snapshot's zxid.
     assert_eq!(unfinished(&[]).unwrap(), Zxid(3));
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }
@@ -188,8 +189,8 @@ fn a_failure_that_repeats_the_previous_zxid_is_skipped() {
         "log.1",
         &log_bytes(&[txn(1, 9), failure(1), failure(1), failure(2), failure(2), txn(3, 9)]),
     );
-    // A Java server could not decode the first request after a restart, so its new log file begins with a failure
-    // record.
+    // A failure record can also be the first record of a log file. This happens if a Java server cannot decode the
+    // first request that it receives after a restart.
     bench.put("log.3", &log_bytes(&[failure(3), txn(4, 9)]));
     assert_eq!(bench.recover().unwrap().0.zxids(), [1, 2, 3, 4]);
     let store = bench.open();
@@ -255,8 +256,9 @@ fn a_torn_tail_before_another_log_file_is_accepted_if_no_transaction_is_missing(
 }
 
 /// A power failure loses two sectors of the last batch that zebu wrote, including the batch's trailer (the flush mark).
-/// A Java server stops reading at the gap, and continues in a new file. The gap must not prevent zebu from starting,
-/// even after zebu has written more log files, and even if the gap is at first older than the latest snapshot.
+/// A Java server stops reading at the gap, and continues in a new file. Zebu must remove the gap at its next startup,
+/// even if a newer snapshot makes that part of the log unnecessary. A later recovery may need that part again, after
+/// the snapshot is gone.
 #[test]
 fn a_gap_in_the_last_batch_is_removed_after_a_java_server_has_continued() {
     for has_snapshot in [false, true] {
@@ -435,7 +437,8 @@ fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
             bench.put(&name, &vec![1; len]);
         }
         bench.change(&name, |bytes| bytes.truncate(len / 2));
-        // `currentEpoch` shows that the server had acknowledged this snapshot from its leader, so recovery must fail.
+        // `currentEpoch` has reached the snapshot's epoch, so the server had acknowledged this snapshot to its leader.
+        // The truncated file therefore means lost data, and recovery must fail.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
         // A new Java member was interrupted while receiving this snapshot from its leader. The member's initial
@@ -469,9 +472,9 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole);
         bench.change("snapshot.0", |bytes| bytes[index] ^= 1 << (index % 8));
         let result = bench.recover();
-        // Recovery detects a flipped bit anywhere except in the end mark (the last 5 bytes), where damage looks like an
-        // interrupted write. Java ZooKeeper ignores bytes 4 to 15 (the version and database id), but the checksum
-        // covers them too.
+        // The snapshot's checksums detect a flipped bit anywhere, even in bytes 4 to 15 (the version and database id),
+        // which Java ZooKeeper otherwise ignores. The exception is the end mark in the last 5 bytes. Damage there looks
+        // like an interrupted write, so recovery skips the snapshot.
         let interrupted = index >= whole.len() - 5;
         assert_eq!(result.is_ok(), interrupted, "byte {index}");
     }
@@ -479,8 +482,8 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole[..len]);
         match bench.recover() {
             Ok((_, recovered)) => assert_eq!(recovered.snapshot, None, "{len} bytes"),
-            // A file truncated right after the node list ends the same way as a complete snapshot. Recovery therefore
-            // treats it as damaged rather than incomplete, and fails.
+            // Recovery recognizes a complete snapshot by the string `/` at its end. The node list ends with the same
+            // string, so a file truncated at that point looks complete. It then fails to load and counts as damaged.
             Err(error) => assert!(
                 matches!(error, StoreError::NoUsableSnapshot { .. }) && whole[..len].ends_with(b"\0\0\0\x01/"),
                 "{len} bytes: {error}"
@@ -571,7 +574,8 @@ fn a_directory_is_not_trusted_while_it_is_refilled() {
     assert!(!trusted() && !trusted());
     refill(None);
     assert!(trusted());
-    // A Java server has joined a later epoch without removing `zebu.refilling`.
+    // Java ZooKeeper does not know the marker file `zebu.refilling`, which flags incomplete data, and never removes it.
+    // The marker must be ignored once the server has joined a later epoch.
     refill(Some(5));
     follow(6);
     assert!(trusted());

@@ -437,9 +437,9 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
         disk
     };
     let install = |disk: &SimDisk| install_snapshot(&open(disk)?, new, 3);
-    // Each test case runs the server three times, with one fault per run. The first fault makes the sync fail after the
-    // new snapshot is renamed. The second makes the sync fail after the old snapshot is removed. The third affects any
-    // later operation. Each fault is also tried on neighbouring operations, in case the store changes their order.
+    // Each case starts the server three times, and schedules one fault per start. The first start installs a snapshot,
+    // and gets an I/O error at or just after the snapshot's rename. The other two starts only open the store. Their
+    // faults, an I/O error and a power failure, trigger only if opening takes more disk operations than usual.
     let operations =
         (3..6).flat_map(|first| (0..4).flat_map(move |second| (0..5).map(move |third| (first, second, third))));
     for (first, second, third) in operations {
@@ -486,9 +486,9 @@ fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
     }
 }
 
-/// The marker file `initialize` lets a server start with an empty database, so it must not reappear after a crash.
-/// Otherwise, if the disk were later emptied by accident, the server would start without its data instead of reporting
-/// the loss.
+/// The marker file `initialize` lets a server start a new database, so it must not reappear after a crash. Otherwise,
+/// if the data were later deleted by accident, the server would vote with an empty database instead of waiting for a
+/// leader's data.
 #[test]
 fn the_marker_of_a_new_server_does_not_return_after_a_power_failure() {
     for seed in 0..20 {

@@ -146,8 +146,8 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
             if first == COUNT || (nothing_follows && !bench.exists("zebu.newest-log")) {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
-                // Recovery must fail, because this cannot be an interrupted write. Either the last batch's trailer (the
-                // flush mark) shows that the damage is in an earlier batch, or complete records follow the damage.
+                // Recovery must fail, because an interrupted write cannot explain these zeros. Either complete records
+                // follow them, or the last batch's trailer (the flush mark) shows that they are in an earlier batch.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
                 assert_eq!(damage.after.is_none(), nothing_follows);
@@ -241,8 +241,9 @@ fn an_unknown_transaction_with_a_correct_checksum_is_refused() {
     assert_eq!(bench.damage().problem, LogProblem::NoTransaction);
 }
 
-/// Creates the log of a Java server whose disk filled up while it was writing the transactions after `before`. The log
-/// holds transactions 1 to 6. The failed write appears twice: first cut off after `room` bytes, then in full.
+/// Creates a log of transactions 1 to 6, written by a Java server whose disk filled up. `before` is the last
+/// transaction written normally, and `room` is the number of bytes that still fit. The remaining transactions appear
+/// twice: first cut short, then in full.
 fn with_partial_write(before: i64, room: usize) -> Bench {
     let (bench, name) = java();
     bench.change(&name, |bytes| {
@@ -271,8 +272,8 @@ fn a_partial_write_of_a_java_server_with_a_full_disk_is_skipped() {
                     let offset = start(before + whole + 1);
                     assert_eq!(cut.offset, offset as u64, "{place}");
                     let kept = bench.disk.contents(cut.kept.as_deref().unwrap()).unwrap();
-                    // The partial write may include complete records. These are removed too, because they appear again
-                    // later in the log.
+                    // The partial write may include complete records, which the repeated write duplicates. Recovery
+                    // removes the duplicates too.
                     assert_eq!(kept.len(), room, "{place}");
                 }
                 more => panic!("{place}: {more:?}"),

@@ -22,8 +22,8 @@ fn with_incomplete_record(rest: usize) -> Bench {
 
 #[test]
 fn an_incomplete_record_is_removed_although_the_disk_is_full() {
-    // The first four bytes of a record are zeros, which look like unused space, so the shortest incomplete record to
-    // test has five bytes.
+    // A record starts with a 32-bit checksum in an 8-byte field, so its first four bytes are zeros and look like unused
+    // space. The shortest detectable incomplete record therefore has five bytes.
     for rest in 5..60 {
         let bench = with_incomplete_record(rest);
         bench.disk.set_capacity(Some(bench.disk.used_bytes()));
@@ -56,7 +56,8 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
     assert_eq!(starts_without_copy, 3);
 }
 
-/// `zebu.expected-log` says that the newest log file must exist, so it must be removed before that log file is.
+/// Recovery deletes the log file that `zebu.expected-log` names. It must delete `zebu.expected-log` first, or the next
+/// startup would report the log file as missing.
 #[test]
 fn a_log_file_without_a_record_is_removed_although_the_disk_is_full() {
     let bench = Bench::new();

@@ -98,8 +98,9 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The current epoch must be that of the last transaction. It may differ only if the log stops exactly at
-            // the end of an epoch, and even then it must not be the new leader's epoch (7).
+            // The current epoch must match the last transaction's epoch. There is one exception: the server may have
+            // saved the next epoch, but not yet logged any transaction from it. Even then, the current epoch must stay
+            // below the new leader's epoch, which is 7.
             is_valid: |state| {
                 let epoch = state.last.epoch();
                 let has_begun = epoch == state.current;

@@ -16,7 +16,8 @@ fn bench() -> Bench {
     bench
 }
 
-/// Reads the log from `after` to `until`. Returns the zxid that precedes this range, and the zxids in it.
+/// Reads the transactions after `after`, up to `until`. Returns the starting point and the zxids read. The starting
+/// point is the last logged zxid at or before `after`.
 fn part(bench: &Bench, after: i64, until: i64, bytes_max: u64) -> Option<(i64, Vec<i64>)> {
     let part = bench.open().log_part(Zxid(after), Zxid(until), bytes_max).unwrap()?;
     let zxids = part.records.iter().map(|(zxid, _)| zxid.0).collect();

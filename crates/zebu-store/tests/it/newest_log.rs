@@ -72,8 +72,8 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }
 
-/// Early versions of zebu accept `zebu.newest-log` only if it contains just the log file's name. Otherwise, they
-/// mistake a write torn by a power failure for damage.
+/// `zebu.newest-log` must contain only the log file's name, because early versions of zebu ignore the file if it
+/// contains anything else. They would then report an interrupted write as damage.
 #[test]
 fn the_note_about_flush_marks_is_only_the_name_of_the_log_file() {
     let disk = SimDisk::new(1);
@@ -84,7 +84,8 @@ fn the_note_about_flush_marks_is_only_the_name_of_the_log_file() {
     assert_eq!(note, b"log.20");
 }
 
-/// Early versions of zebu remove log files without a complete record, but do not update `zebu.expected-log`.
+/// If a log file has no complete record, early versions of zebu delete it without updating `zebu.expected-log`.
+/// Recovery must therefore not require such a file.
 #[test]
 fn a_log_file_without_a_flushed_transaction_is_not_required() {
     let disk = SimDisk::new(1);

@@ -75,8 +75,8 @@ fn contradicting_epochs_are_refused() {
     );
 }
 
-/// A Java server crashed while receiving a new leader's transactions, before it had finished updating `currentEpoch`.
-/// At the next startup, the current epoch must be that of the last transaction on disk, not the leader's epoch.
+/// A Java server crashed while receiving transactions from the leader of epoch 7, before it had updated `currentEpoch`.
+/// The last transaction on disk is from epoch 5. At the next startup, the current epoch must be 5, not 7.
 #[test]
 fn the_current_epoch_follows_later_data() {
     for announced in [None, Some(b"7")] {

@@ -114,8 +114,8 @@ enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// Returns the sort order for entries with the same zxid. The parent node's deletion comes first, then changes to
-    /// its children, then replies that only observed the children.
+    /// Returns the sort order for entries with the same zxid: first the parent node's deletion, then changes to its
+    /// children, then child lists and refused deletes.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -129,12 +129,13 @@ impl Change<'_> {
 #[derive(Default)]
 struct Folder<'a> {
     changes: Vec<(i64, Change<'a>)>,
-    /// Number of requests to create a child that got no reply. Each may have been executed at any time, or not at all.
+    /// Number of unanswered requests to create a child. Each may have been executed at any time, or not at all.
     open_creates: i64,
 }
 
-/// Compares each child list that a client read with the children known to exist at that zxid. Each difference is
-/// recorded in `lives` as a fact about the affected child, and is checked later with that node's other facts.
+/// Compares each child list that a client read with the children known to exist at that zxid. An unexpected or missing
+/// child is not necessarily a violation, because an unanswered request may explain it. The child's presence or absence
+/// is therefore added to `lives`, which later checks each node's history.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -301,8 +302,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks a reply that implies that `created` children have been created so far. If this exceeds the number of
-    /// known creates, there must be enough unanswered create requests to explain the difference.
+    /// Checks the total number of child creations that a reply implies, given as `created`. The total must include all
+    /// known creates. Any excess must be explained by unanswered create requests.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

@@ -220,7 +220,7 @@ impl Lives {
         lives
     }
 
-    /// Records a fact about the node at `path` that was derived from its parent's child list.
+    /// Records what a reply reveals about the node at `path`.
     pub(super) fn add(&mut self, path: &str, event: Event) {
         self.known(path).events.push(event);
     }
@@ -364,8 +364,8 @@ fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     })
 }
 
-/// For a request refused with error `code`, returns the path of the node responsible and the state that this node must
-/// have been in. Returns `None` if no state of the tree could explain the error.
+/// Works out what a refusal with error `code` proves, and about which node. For example, a create refused with
+/// `NO_NODE` proves that the parent node was absent. Returns `None` if no state of the tree could explain the error.
 fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     let path = request.path()?;
     Some(match (request, code) {
@@ -398,8 +398,8 @@ struct Life<'a, 'b> {
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The node's last data version that a reply confirmed. Higher versions come from unanswered `setData` requests.
-    /// Those may have been executed at any time before the next confirmed version.
+    /// The latest data version confirmed by a reply. Any higher version comes from an unanswered `setData` request,
+    /// which may have been executed at any time before the next confirmed version.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -518,8 +518,9 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // The data that was read must match the known state exactly. An unanswered write cannot explain a mismatch: the
-        // data identifies the write that stored it, so that write's zxid is already known.
+        // The read must match the known state exactly. An unanswered write cannot explain a mismatch here. Each write
+        // stores unique data, so `resolve` has already matched this read to its write and added that write to the known
+        // state.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -629,9 +630,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain why the node's version is lower than `below`, by assuming that an unanswered delete and an
-    /// unanswered create replaced the node. Marks both requests as used, because each can explain only one observation.
-    /// Returns `false` if there is no such pair of requests.
+    /// Tries to explain a version that went backwards: an unanswered delete and an unanswered create may have replaced
+    /// the node, which resets its version to 0. The version must end up lower than `below`. Each unanswered request can
+    /// explain only one observation, so both are used up. Returns `false` if there is no such pair of requests.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -644,9 +645,9 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Raises the node's tracked version to `version`, or does nothing if `version` is −1. Each increment must be
-    /// explained by an unanswered `setData` request. Reports a violation if one is not, or if the tracked version is
-    /// already higher.
+    /// Raises the node's tracked version to `version`, or does nothing if `version` is −1. Each increment uses up one
+    /// unanswered `setData` request. Reports a violation if there are too few such requests, or if the tracked version
+    /// is already higher.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;
@@ -690,8 +691,9 @@ impl Life<'_, '_> {
     }
 
     /// Finds an unanswered write of type `kind` that may have caused `event`. The write must have been sent before the
-    /// event was observed. If it required a node version, that version must be in `versions`. Prefers writes that
-    /// required a version, and then the most recent write, because older writes may be needed to explain older events.
+    /// reply for `event` arrived. A conditional write qualifies only if its required version is in `versions`. If
+    /// several writes qualify, conditional ones are preferred, and then the newest. This leaves the older writes
+    /// available to explain older events.
     fn find(&self, event: &Event, kind: Kind, versions: &RangeInclusive<i32>) -> Option<usize> {
         let records = self.history.records;
         let deadline = records[event.record].returned_ns;

@@ -14,7 +14,7 @@ struct Hold {
     from: i64,
     /// The last zxid at which the node is known to have existed.
     to: i64,
-    /// Index in the history of the read that listed the lock queue at zxid `from`.
+    /// History index of the read at zxid `from`.
     record: usize,
 }
 
@@ -75,7 +75,7 @@ fn holds(history: &History<'_>) -> BTreeMap<String, Hold> {
                     hold.to = hold.to.max(*zxid);
                 }
             }
-            // The node still existed at the zxid just before its deletion.
+            // The delete releases the lock, so the session held the lock up to the preceding zxid.
             (Request::Delete { path, .. }, _) => {
                 if let Some(hold) = holds.get_mut(path) {
                     hold.to = hold.to.max(zxid - 1);

@@ -13,8 +13,8 @@
 //! | [`Property::Zxids`] | each write has a unique zxid, which its Stat contains too | `order` |
 //! | [`Property::RealTime`] | the zxid of a write is higher than every zxid in replies that arrived before the write was sent | `order` |
 //! | [`Property::SessionOrder`] | the zxids in a session's replies never decrease; its writes are executed in the order sent | `order` |
-//! | [`Property::State`] | all replies about a node fit one sequence of changes: created, set version by version, deleted; a read shows the state at its zxid | `keys` |
-//! | [`Property::Lists`] | child lists match the existing nodes; the numbers of sequential nodes increase with their zxids | `folders` |
+//! | [`Property::State`] | all replies about a node fit one sequence: its creation, updates that each add 1 to its version, its deletion; a read shows the state at its zxid | `keys` |
+//! | [`Property::Lists`] | child lists match the existing nodes; a sequential node created later gets a higher sequence number | `folders` |
 //! | [`Property::Acls`] | each version of an ACL has the contents that a request set | `acls` |
 //! | [`Property::Ephemerals`] | an ephemeral node exists exactly as long as its session | `keys`, `folders` |
 //! | [`Property::Skipped`] | when a connection breaks, the server does not skip one of its requests and execute a later one | `skipped` |
@@ -46,7 +46,7 @@ use crate::history::{Answer, Outcome, Record, Request};
 pub enum Property {
     /// Each write has a unique zxid.
     Zxids,
-    /// Each write gets a higher zxid than any that clients had received before the write was sent.
+    /// If any client has seen a zxid, every write sent afterwards gets a higher zxid.
     RealTime,
     /// Within a session, the zxids in replies never decrease, and writes are executed in the order sent.
     SessionOrder,
@@ -58,7 +58,8 @@ pub enum Property {
     Acls,
     /// Ephemeral nodes exist exactly as long as their sessions.
     Ephemerals,
-    /// If a connection breaks, the server does not skip a request and then execute a later one.
+    /// If a write was executed, all earlier requests on the same connection were processed too, even if the connection
+    /// broke.
     Skipped,
     /// Watches report each change once, before any reply that reflects the change.
     Watches,
@@ -131,7 +132,7 @@ struct History<'a> {
 /// Facts about a session's lifetime.
 #[derive(Clone, Copy, Debug, Default)]
 struct Session {
-    /// Highest zxid in a reply to the session. The session still existed at that zxid.
+    /// Highest zxid that this session has received in a reply. The session still existed at that zxid.
     alive_until: i64,
     /// Earliest time at which the session may have expired.
     lives_until_ns: u64,
@@ -153,7 +154,8 @@ impl History<'_> {
         self.violations.push(Violation { property, text });
     }
 
-    /// Returns the zxid of a write known to have been executed, or `None` for any other request.
+    /// Returns the zxid of a request known to have been executed, or `None` for any other request. For a read, this is
+    /// the zxid of the state that was read.
     fn zxid_of(&self, index: usize) -> Option<i64> {
         match &self.records[index].outcome {
             Outcome::Done { zxid, .. } => Some(*zxid),

@@ -24,7 +24,7 @@ struct Count {
 }
 
 impl Count {
-    /// Returns how many writes must have been executed up to and including `zxid`.
+    /// Returns the minimum value of the counter at `zxid`: the number of writes known to have been executed by then.
     fn until(&self, zxid: i64) -> i64 {
         let is_past = |other: &&i64| **other <= zxid;
         let count = self.done.iter().filter(is_past).count() + self.due.iter().filter(is_past).count();
@@ -118,7 +118,8 @@ impl Creation {
 
 /// Nodes that are never deleted.
 struct Lasting<'a> {
-    /// Persistent nodes that were created and that no request tries to delete, each with the request that created it.
+    /// Maps each node's path to the request that created it. Includes a node only if it is persistent and the history
+    /// contains no request to delete it.
     nodes: BTreeMap<&'a str, Creation>,
     /// Paths that more than one request tries to create.
     contested: BTreeSet<&'a str>,

@@ -98,8 +98,8 @@ fn kinds(event: &Event) -> &'static [Kind] {
     }
 }
 
-/// For a successful read, returns what was read (a node's data or its child list), and the zxid at which that last
-/// changed.
+/// For a successful read, returns the kind of read, the path, and the zxid of the last change: `mzxid` for a data read,
+/// or `pzxid` for a child list.
 fn shown(record: &Record) -> Option<((Kind, &str), i64)> {
     let Outcome::Done { answer, .. } = &record.outcome else {
         return None;

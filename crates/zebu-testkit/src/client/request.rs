@@ -501,7 +501,7 @@ fn multi_results(reader: &mut Reader<'_>) -> io::Result<Vec<Result<Answer, i32>>
     }
 }
 
-/// Decodes the result of one write in a multi. `number` is the opcode in the header that precedes the result.
+/// Decodes the result of a create, or of one operation in a multi. `number` is the opcode.
 fn result(number: i32, reader: &mut Reader<'_>) -> io::Result<Answer> {
     Ok(match number {
         CREATE => Answer::Created {

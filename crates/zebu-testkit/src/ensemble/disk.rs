@@ -24,7 +24,7 @@ impl Disk {
     /// Creates `folder` and mounts an empty disk of `mib` MiB on it.
     ///
     /// # Errors
-    /// If this program is not isolated, or mounting is not permitted.
+    /// If this program is not running in its own namespaces (see the `isolation` module), or mounting is not permitted.
     pub fn mount(folder: &Path, mib: u32) -> Result<Self> {
         ensure!(
             isolation::is_inside(),

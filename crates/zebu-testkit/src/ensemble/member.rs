@@ -37,8 +37,8 @@ pub struct Place {
 }
 
 impl Place {
-    /// Returns loopback addresses and ports for `count` members. Client ports start at `first`, quorum ports at `first`
-    /// + 707, and election ports at `first` + 1707. If `first` is 2181, this gives the usual ports 2181, 2888 and 3888.
+    /// Returns loopback addresses and ports for `count` members. Client ports start at `first`. Quorum ports are 707
+    /// higher, and election ports 1707 higher. If `first` is 2181, this gives the usual ports 2181, 2888 and 3888.
     pub fn loopback(first: u16, count: u16) -> Vec<Self> {
         let place = |index| Self {
             address: Ipv4Addr::LOCALHOST,

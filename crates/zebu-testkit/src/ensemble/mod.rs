@@ -172,11 +172,13 @@ impl Ensemble {
         self.members.iter_mut().try_for_each(Member::start)
     }
 
-    /// Starts the members in an order that ensures `leader` wins the election, and waits until they all serve clients.
-    /// The members must all have the same data or no data, and `leader` must be the last voting member.
+    /// Starts the members in an order that makes the member at index `leader` win the election, and waits until they
+    /// all serve clients. `leader` must be the voter with the highest server id. The members must all have the same
+    /// data or no data.
     ///
     /// # Errors
-    /// If a different member becomes leader, or any member is not serving clients when the `within` timeout expires.
+    /// If a different member becomes leader, or the members do not all serve clients in time. `within` is the time
+    /// limit for each of two steps: electing the leader, and starting the other members.
     pub fn start_led_by(&mut self, leader: usize, within: Duration) -> Result<()> {
         // At first, start only `leader` and just enough other members to form a quorum. No other member can then be
         // elected, even if the JVM of `leader` is slow to start voting.

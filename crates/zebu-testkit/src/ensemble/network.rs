@@ -30,12 +30,13 @@ pub struct Cut {
     pub to: End,
 }
 
-/// The sender or receiver of the packets that a `Cut` drops.
+/// One side of a blocked network path: the sender or the receiver of the dropped packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients. Only packets between the clients and the host at the other end of the `Cut` are dropped.
+    /// All clients, treated as one receiver. Use this to drop one host's replies to its clients. The clients cannot be
+    /// the sender of a `Cut`.
     Clients,
 }
 
@@ -48,8 +49,8 @@ impl Cut {
         }
     }
 
-    /// Returns the packet-dropping rules that isolate the hosts in `some` from all others, in both directions. `count`
-    /// is the total number of hosts.
+    /// Returns the rules that cut a group of hosts off from all other hosts, in both directions. `some` lists the hosts
+    /// in the group, and `count` is the total number of hosts.
     pub fn around(some: &[usize], count: usize) -> BTreeSet<Self> {
         let mut cuts = BTreeSet::new();
         for inside in some {
@@ -125,7 +126,8 @@ impl Network {
     /// Builds the network for `hosts` hosts.
     ///
     /// # Errors
-    /// If this program is not isolated, or a namespace, interface or route cannot be created.
+    /// If this program is not running in its own namespaces (see the `isolation` module), or a namespace, interface or
+    /// route cannot be created.
     pub fn build(hosts: usize) -> Result<Self> {
         ensure!(
             isolation::is_inside(),

@@ -27,8 +27,8 @@ pub struct Habits {
     /// Requested session timeout in milliseconds.
     pub session_ms: i32,
     /// Minimum time for which the server must keep a session alive, in milliseconds. It is measured from the send time
-    /// of the last request that got a reply. 0 means that the session may expire at any time, because the server may
-    /// receive nothing from the client for a whole session timeout.
+    /// of the last request that got a reply. Use 0 to accept an expiry at any time, for example if a fault may cut the
+    /// client off for a whole session timeout.
     pub lives_ms: u64,
     /// How long the client waits for a reply before giving up on the server.
     pub patience: Duration,
@@ -417,8 +417,8 @@ impl Client {
             }
             held.is_closing |= *request == Request::Close;
             outcomes.push(outcome.clone());
-            // Do not record the closing of a local session (one that only a single server knows about), because it
-            // creates no transaction.
+            // Do not record the close if the session may still be local (known to only one server). Closing a local
+            // session creates no transaction.
             if *request == Request::Close && !held.is_global {
                 continue;
             }

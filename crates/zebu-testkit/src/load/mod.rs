@@ -30,7 +30,7 @@ pub const PROPERTIES: [(&str, &str); 2] = [
 
 /// Top-level nodes under which clients create their nodes. [`LOCKED`] is also listed, although it never has children.
 const FOLDERS: [&str; 7] = [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN];
-/// Lowest client id used for readers, which are clients that read a server's entire tree.
+/// Clients that read a server's entire tree get ids above this number.
 const READERS: u32 = 1000;
 /// Maximum number of requests in flight per reader.
 const AT_ONCE: usize = 60;
@@ -146,10 +146,11 @@ impl Load {
         Ok(())
     }
 
-    /// Runs the `happen` callback while all clients are sending requests, and then stops the clients.
+    /// Starts all clients, calls the closure while they send requests, and then stops them. Test suites inject their
+    /// faults in the closure.
     ///
     /// # Errors
-    /// If `happen` fails or a client panics.
+    /// If the closure returns an error, or a client panics.
     pub fn during<T>(&mut self, happen: impl FnOnce(&Progress<'_>) -> Result<T>) -> Result<T> {
         let shared = Arc::clone(&self.shared);
         shared.stop.store(false, Ordering::Release);

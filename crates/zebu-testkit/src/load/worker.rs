@@ -11,7 +11,7 @@ use crate::history::{Answer, NULL, Outcome, Request};
 
 /// Nodes that always exist and whose data is set repeatedly.
 pub const REGISTERS: [&str; 5] = ["/r/0", "/r/1", "/r/2", "/r/3", "/r/4"];
-/// Nodes that are created and deleted repeatedly.
+/// Paths of the nodes that clients repeatedly create and delete.
 const CHURN: [&str; 5] = ["/d/0", "/d/1", "/d/2", "/d/3", "/d/4"];
 /// Parent of sequential nodes that clients create but never delete.
 const QUEUE: &str = "/q";
@@ -66,8 +66,8 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the session to which the `ephemerals` and `litters` fields apply. They describe the nodes that this
-    /// session has created.
+    /// Id of the current session. The next two fields track this session's nodes, and are reset when the session
+    /// changes.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock queue.
@@ -155,7 +155,7 @@ impl Worker {
         }
     }
 
-    /// Returns a random request that does not depend on earlier replies.
+    /// Returns a random request that can be sent without waiting for outstanding replies.
     fn request(&mut self) -> Request {
         match self.client.random.below(80) {
             0..13 => self.set(&REGISTERS, false),

@@ -217,10 +217,10 @@ struct World {
     now_ns: u64,
     sessions: i64,
     states: Vec<State>,
-    /// For each simulated server, how many entries of `states` it has applied so far.
+    /// For each simulated server, the index in `states` of the state that it has reached.
     applied: [usize; SERVERS],
-    /// On average, one in `lost` replies is dropped. During a storm (a burst of losses), half of all replies are
-    /// dropped. `storm` is the number of steps left in the current storm.
+    /// `lost` sets the normal loss rate: a value of 40 drops about one reply in 40. During a storm (a burst of losses),
+    /// half of all replies are dropped. `storm` is the number of steps left in the current storm.
     lost: u64,
     storm: u32,
 }
