@@ -98,7 +98,8 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// Parses a list of constraints. Returns `None` if one of them has a minimum or maximum, which RFC 5280 forbids.
+/// Parses a list of constraints. Returns `None` if one of them has a `minimum` or `maximum` field, which RFC 5280
+/// forbids.
 fn subtrees_in(mut rest: &[u8]) -> Option<Vec<GeneralName<'_>>> {
     let mut trees = Vec::new();
     while !rest.is_empty() {
@@ -294,7 +295,8 @@ mod tests {
         );
         let sound = [0x30, 7, 0xa0, 5, 0x30, 3, 0x82, 1, b'a'];
         assert!(Constraints::parse(&sound).is_some());
-        // Three invalid values: a constraint with a minimum, an unknown element, and a truncated element.
+        // Three invalid encodings: a constraint with the `minimum` field that RFC 5280 forbids, an unknown element, and
+        // a truncated element.
         for damaged in [
             &[0x30, 10, 0xa0, 8, 0x30, 6, 0x82, 1, b'a', 0x80, 1, 1][..],
             &[0x30, 2, 0xa2, 0],

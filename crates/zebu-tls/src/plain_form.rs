@@ -44,8 +44,7 @@ const KNOWN: [Oid<'static>; 8] = [
 /// Why an unusual certificate was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flaw {
-    /// The certificate cannot be parsed, is signed with SHA-1, does not qualify for this check, or may not be used for
-    /// signing handshakes or in the peer's role (client or server).
+    /// The certificate cannot be parsed, is signed with SHA-1, or fails the usage checks in `may_be_used`.
     Unsuitable,
     Expired,
     NotValidYet,
@@ -53,10 +52,11 @@ pub(crate) enum Flaw {
     UnknownIssuer,
 }
 
-/// Rechecks a certificate that the TLS library rejected. The certificate is still valid if it was issued by a trusted
-/// CA, directly or through intermediates sent by the peer. Normally, only three kinds of certificate get this second
-/// chance: X.509 version 1 certificates, CA certificates, and those that allow any purpose. Setting `is_ordinary` lifts
-/// that restriction. Set it if the library objected to an extension that this module can check.
+/// Rechecks a certificate that the TLS library rejected. Accepts the certificate if a trusted CA issued it, directly or
+/// through intermediates sent by the peer. By default, only three kinds of certificate are eligible: X.509 version 1
+/// certificates, CA certificates, and certificates that allow any purpose. If `is_ordinary` is true, ordinary client
+/// and server certificates are eligible too. Pass true if the TLS library objected to an extension that this module can
+/// check.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -109,8 +109,8 @@ pub(crate) fn check(
     Err(Flaw::UnknownIssuer)
 }
 
-/// A certificate chain, from `certificate` at the top down to the peer's certificate. Each certificate was issued by
-/// the one above it.
+/// A certificate chain as a linked list. Each certificate issued the next one in the list. The last certificate is the
+/// peer's.
 struct Chain<'a> {
     certificate: X509Certificate<'a>,
     below: Option<Rc<Self>>,
@@ -134,7 +134,7 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // How many more certificates may follow in the chain before they must have an explicit policy.
+    // Counts down with each certificate in the chain. At zero, a certificate policy becomes mandatory.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -172,9 +172,9 @@ fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }
 
-/// Returns whether a certificate is usable for TLS even though the TLS library rejects it. X.509 version 1 certificates
-/// are usable. Any other certificate must permit `role` and, unless `is_ordinary` is set, must also be a CA certificate
-/// or allow any purpose.
+/// Returns whether the peer may use this certificate in a TLS handshake as `role` (client or server). X.509 version 1
+/// certificates have no usage restrictions, so they always pass. Later versions must allow both signing and `role`. If
+/// `is_ordinary` is false, they must also be CA certificates or allow any purpose.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;
@@ -276,8 +276,9 @@ pub(crate) struct PublicKey {
     pub(crate) bits: Vec<u8>,
 }
 
-/// Returns the public key of a certificate that the library cannot parse because it is X.509 version 1 or has a
-/// critical policy extension. Returns `None` for all other certificates.
+/// Extracts the public key from a certificate that the TLS library cannot parse, using a more lenient parser. Examples
+/// are X.509 version 1 certificates and certificates with a critical policy extension. Returns `None` if the TLS
+/// library can parse the certificate, or if neither parser can.
 pub(crate) fn key_of_unreadable(certificate: &CertificateDer<'_>) -> Option<PublicKey> {
     if EndEntityCert::try_from(certificate).is_ok() {
         return None;

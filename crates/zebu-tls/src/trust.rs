@@ -50,8 +50,8 @@ pub(crate) struct Trust {
     algorithms_of_lists: Vec<&'static dyn SignatureVerificationAlgorithm>,
     /// Source of the revocation lists. `None` if revocation lists are not used.
     revocation: Option<Revocation>,
-    /// Set if OCSP responders are queried after the handshake. Revocation lists are then only a fallback for when no
-    /// responder can say whether a certificate was revoked.
+    /// OCSP client that checks for revocation after the handshake, or `None` if OCSP is disabled. With OCSP enabled,
+    /// revocation lists are consulted only if no responder can say whether a certificate was revoked.
     responders: Option<Arc<Responders>>,
 }
 
@@ -130,8 +130,9 @@ impl Trust {
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // The TLS library objected to an intermediate CA's extended key usage, which Java does not check. Report
-            // the real problem instead: the issuer is unknown.
+            // The TLS library objected to an intermediate CA's extended key usage, which Java does not check. Our own
+            // check ignores that extension, but found no chain to a trusted CA. Report the missing chain, because that
+            // is the error to fix.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }
@@ -171,7 +172,8 @@ impl Trust {
                 Err(cause) => Untrusted::Chain(cause).to_string(),
             },
         };
-        // Do not use `InvalidData` for this error, because the next attempt may succeed.
+        // This failure may be temporary, for example if the responder is down. Use `Other`, because `InvalidData` would
+        // mark the certificate itself as bad.
         Err(fail(io::ErrorKind::Other, Untrusted::Undecided { reason, lists }))
     }
 
@@ -212,9 +214,8 @@ impl Trust {
         let Some(revocation) = revocation else {
             return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
         };
-        // The TLS library uses the same set of algorithms for revocation lists and certificates. This set includes RSA
-        // with SHA-1, which is allowed only for revocation lists, so `check_algorithms` refuses certificates signed
-        // with it.
+        // Revocation lists may be signed with RSA and SHA-1, but certificates may not. The TLS library takes one set of
+        // algorithms for both. So allow SHA-1 here, and let `check_algorithms` refuse SHA-1 certificates.
         let (algorithms, revocation) = (&self.algorithms_of_lists, Some(revocation));
         certificate.verify_for_usage(
             algorithms,
@@ -227,8 +228,8 @@ impl Trust {
         )
     }
 
-    /// Verifies a certificate with the library: its issuers up to a trusted authority, its purpose and its dates. If
-    /// `lists` is set, also checks whether the certificate was revoked.
+    /// Uses the TLS library to check that a certificate chains to a trusted CA, is allowed for `role`, and is within
+    /// its validity period. If `lists` is set, also checks whether the certificate was revoked.
     fn check_chain(
         &self,
         certificate: &CertificateDer<'_>,
@@ -419,8 +420,8 @@ impl ServerCertVerifier for Verifier {
 #[derive(Debug)]
 enum Untrusted {
     Chain(webpki::Error),
-    /// The TLS library rejected the certificate, and our more lenient check in `plain_form` also rejected it, for this
-    /// reason.
+    /// Both the TLS library and our more lenient check in `plain_form` rejected the certificate. Holds the reason that
+    /// the lenient check gave.
     Unusual(Flaw),
     /// The client's certificate does not allow its key to be used for signatures.
     KeyUsage,

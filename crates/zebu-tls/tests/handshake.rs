@@ -357,8 +357,8 @@ async fn certificate_is_accepted_within_the_policies_and_names_of_its_authority(
     };
     let policy = || critical(32, &[0x30, 7, 0x30, 5, 6, 3, 0x2a, 3, 4]);
     let inhibit_any_policy = critical(54, &[2, 1, 0]);
-    // Builds an extension that requires an explicit certificate policy once `count` more certificates have followed in
-    // the chain.
+    // Builds a policy constraints extension for a CA. It makes a certificate policy mandatory if the chain has `count`
+    // or more certificates below that CA.
     let require_policy_after = |count: u8| critical(36, &[0x30, 3, 0x80, 1, count]);
     let unknown = || critical(99, &[5, 0]);
     let below = |organization: &str| {

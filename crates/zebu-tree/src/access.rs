@@ -64,8 +64,9 @@ fn matches_any(entry: &Id, ids: &[Id], settings: &Settings) -> bool {
     }
 }
 
-/// Returns whether a `sasl` ACL entry matches `id` regardless of user name: either `id` is the SASL superuser, or the
-/// entry is the wildcard set by `letAnySaslUserDoX`. Source: `SASLAuthenticationProvider.matches`.
+/// Handles the two cases in which a `sasl` ACL entry matches a user with a different name. The SASL superuser matches
+/// every `sasl` entry. The wildcard entry set by `letAnySaslUserDoX` matches every SASL user. Source:
+/// `SASLAuthenticationProvider.matches`.
 fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
     entry.scheme == SASL
         && id.scheme == SASL

@@ -49,8 +49,8 @@ pub enum Outcome {
     Stat(Stat),
     /// One outcome for each element of a multi.
     Multi(Vec<Self>),
-    /// Error code for a refused request. Replaying a transaction that the tree already contains can also return an
-    /// error.
+    /// An error code. Either the leader refused the request, or the transaction was replayed onto a tree that already
+    /// reflects it. For example, a replayed create returns `NodeExists`.
     Error(i32),
 }
 
@@ -143,9 +143,9 @@ impl Tree {
     /// onto a later state of the tree. The existing node was created by this transaction or a later one, and the rest
     /// of the replay will update or recreate it. Its children are kept, because they are newer too.
     ///
-    /// Java ZooKeeper resets only the ACL, which is not always enough. The log may not show that the node was deleted,
-    /// because a close-session transaction need not list the session's nodes. The existing node may then belong to
-    /// another session.
+    /// Java ZooKeeper resets only the ACL, but the owner matters too. For example, session A creates an ephemeral node
+    /// and closes, and session B then recreates the node. A's close-session transaction need not list A's nodes.
+    /// Replaying it then deletes the node only if the replayed create has made A the owner again.
     fn begin_again(&mut self, slot: Slot, create: &CreateTxn, stat: &StatPersisted) {
         let old_len = self.nodes.data(slot).len();
         self.replace_node(&create.path, slot, (&create.data).into(), &create.acl, stat);

@@ -5,13 +5,13 @@
 //! |---|---|---|
 //! | flags | 1 | |
 //! | children: first slot or table, count, digest prefix, pzxid, number created | 4, 4, 4, 8, 4 | the node has or had children |
-//! | length of the name, name | 1 and more | |
-//! | lengths of czxid and ctime in half a byte each, czxid, ctime | 1, usually 5 or 6, usually 6 | |
-//! | the same for mzxid and mtime, version, digest prefix | 17 and more | the data was set |
+//! | length of the name, name | 1 or more | |
+//! | lengths of czxid and ctime (4 bits each), czxid, ctime | 1, usually 5 or 6, usually 6 | |
+//! | mzxid and mtime (encoded like czxid and ctime), version, digest prefix | usually 17 or more | the data was set |
 //! | aversion | 1 to 5 | the ACL was set |
 //! | owner | 8 | the node is ephemeral, a container, or has a time to live |
 //! | id of the ACL | 1 to 5 | the ACL is not the open one |
-//! | data: length, bytes | 1 and more | the data is short |
+//! | data: length, bytes | 1 or more | the data is short |
 //! | data: index of the value, digest prefix | 4, 4 | the data is long |
 //!
 //! The child fields come first and are fixed-width, because a path lookup reads them from every node along the path.

@@ -202,8 +202,8 @@ impl Tables {
 }
 
 impl Table {
-    /// Returns the index of the hash bucket (chain) for `hash`. The index is taken from the low bits of the hash. If
-    /// the table has not grown to that index yet, one bit fewer is used.
+    /// Returns the index of the bucket for `hash`, taken from the low bits of the hash. For example, a table with 6
+    /// buckets uses the low 3 bits. Buckets 6 and 7 do not exist yet, so their hashes go to buckets 2 and 3.
     fn place(&self, hash: u32) -> usize {
         let chains = self.chains.len();
         let mask = chains.next_power_of_two() - 1;
@@ -251,8 +251,8 @@ impl Table {
         }
     }
 
-    /// Returns the index of the existing chain that is split in two when the table grows to include index `place`. This
-    /// is `place` with its highest set bit cleared.
+    /// Returns the bucket to split when adding a new bucket at index `place`. The result is `place` with its highest
+    /// set bit cleared. For example, adding bucket 6 splits bucket 2.
     const fn folded(&self, place: usize) -> usize {
         place & !(1 << place.ilog2())
     }

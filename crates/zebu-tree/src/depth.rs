@@ -10,7 +10,8 @@ const LEVELS_MAX: usize = 1000;
 /// Returns whether a node with this path would be too deep for Java servers.
 #[must_use]
 pub fn is_too_deep(path: &str) -> bool {
-    // Each level takes at least two bytes, so there is no need to count the levels of short paths.
+    // Check the length first, to avoid counting slashes in most paths. Each level takes at least two bytes (`/a`), so
+    // only a path longer than `2 * LEVELS_MAX` can be too deep.
     path.len() > 2 * LEVELS_MAX && path.bytes().filter(|byte| *byte == b'/').count() > LEVELS_MAX
 }
 

@@ -5,9 +5,9 @@
 //! TTL nodes in the 3.5.3 format.
 //!
 //! Java ZooKeeper deletes such nodes when it starts serving clients (`ZooKeeperServer.loadData`). Zebu keeps them, and
-//! restores them from snapshots, for two reasons. First, they may have children. Second, Java servers take these
-//! settings from the command line, so they are easily lost, for example during a migration. The nodes do not expire
-//! until the missing setting is enabled again.
+//! restores them from snapshots, for two reasons. First, the nodes may have children. Second, both settings are easy to
+//! lose during a migration, because Java servers take them from the command line. The nodes do not expire until the
+//! missing setting is enabled again.
 
 use zebu_proto::{Owner, OwnerRules, SessionId};
 

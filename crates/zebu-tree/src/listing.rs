@@ -17,11 +17,11 @@ use zebu_proto::jute::Write;
 use crate::node::{Nodes, ROOT, Slot};
 use crate::tree::NodeView;
 
-/// Target number of child names per page, the unit that is reread after a change. Larger pages would take longer to
-/// reread. With smaller ones, a long child list would need too many pages.
+/// Target number of child names per page. A change forces a whole page to be reread, so pages should be small. Much
+/// smaller pages would be too numerous for a long child list.
 const PAGE_CHILDREN: usize = 2048;
-/// Maximum range of node slots that one page of names covers, in groups of 1024 slots. Without this limit, filling one
-/// page could mean scanning a very large number of slots, if a parent's children are spread thinly over a large tree.
+/// Limits how much node storage is scanned to fill one page of names. The unit is a group of 1024 node slots. The limit
+/// matters if a parent's children are spread thinly over a large tree.
 const PAGE_GROUPS_MAX: usize = 64;
 /// Cost of reading one name, as a multiple of the cost of examining one slot.
 const NAME_COST: usize = 8;
@@ -32,18 +32,19 @@ pub struct Listing {
     /// Number of slot groups per page.
     page_groups: usize,
     pages: Vec<Page>,
-    /// Initial value of the `portion` field, which limits how many node slots one call to [`Listing::update`] examines.
-    /// That limit is raised if the child list changes faster than it can be read.
+    /// Normal batch size: roughly how many node slots one call to [`Listing::update`] examines. The current batch size,
+    /// `portion`, grows beyond this while the child list changes faster than it can be read.
     portion_min: usize,
     portion: usize,
-    /// Number of pages read since the child list was last complete or the batch size was last doubled.
+    /// Counts page reads, to detect a child list that changes faster than it can be read. Reset when `update` finishes
+    /// the list or doubles the batch size.
     read: usize,
 }
 
 #[derive(Default)]
 struct Page {
-    /// Detects whether the page is stale: the count of node insertions and removals in its range of slots at the time
-    /// it was last read. `None` before the first read.
+    /// The tree's change count for this page's slots when the page was last read. If the current count differs, the
+    /// page is stale. `None` before the first read.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,
@@ -112,8 +113,8 @@ impl Listing {
     /// Appends the names, each preceded by its length.
     pub fn encode(&self, out: &mut impl Write) {
         for page in self.pages.iter().filter(|page| !page.names.is_empty()) {
-            // Count these names towards the reply's memory use. They are a copy that is not part of the tree, and the
-            // reply keeps that copy alive even after the node's children have changed.
+            // Count the names towards the reply's memory use. The tree does not own this buffer, and the reply keeps it
+            // alive even after the children have changed.
             out.put_counted(&page.names);
         }
     }

@@ -75,7 +75,7 @@ impl Nodes {
     /// memory.
     pub(crate) fn count_below(&self, top: Slot) -> usize {
         const BITS: u32 = u64::BITS;
-        // One bit per slot, starting at `top`. The bit is set for `top` and for each of its descendants.
+        // A bitmap that marks `top` and the descendants found so far. Bit `i` represents the node in slot `top + i`.
         let mut family = alloc::vec![0_u64; (self.end() - top).div_ceil(BITS) as usize];
         family[0] = 1;
         let mut count = 0;
@@ -92,19 +92,21 @@ impl Nodes {
         count
     }
 
-    /// Returns the number of slot groups in use. Each group has [`GROUP`] slots.
+    /// Returns the number of slot groups in use. A slot group is a run of `GROUP` consecutive node slots.
     pub(crate) fn groups(&self) -> usize {
         self.slots.chunks.len()
     }
 
-    /// Returns the total count of node insertions and removals in the given slot groups.
+    /// Returns how many times a node has been inserted or removed in part of the node storage. `groups` selects the
+    /// part: group 0 is slots 0 to 1023, group 1 is slots 1024 to 2047, and so on.
     pub(crate) fn changes(&self, groups: Range<usize>) -> u64 {
         let end = groups.end.min(self.groups());
         let changes = self.slots.changes.get(groups.start..end).unwrap_or_default();
         changes.iter().sum()
     }
 
-    /// Returns each node in the given slot groups, together with its parent.
+    /// Iterates over the nodes in part of the node storage, yielding each node's slot and its parent's slot. `groups`
+    /// selects the part, in units of 1024 slots.
     pub(crate) fn parents(&self, groups: Range<usize>) -> impl Iterator<Item = (Slot, Slot)> + '_ {
         let end = groups.end.min(self.groups());
         let links = self.slots.chunks.get(groups.start..end).unwrap_or_default();
@@ -211,9 +213,9 @@ impl Nodes {
         })
     }
 
-    /// Adds a node as a child of `parent`, and returns its slot. The root is its own parent, but not its own child.
-    /// `parent_prefix` computes the CRC-32 of the parent's path and data, which is cached when the first child is
-    /// added.
+    /// Adds a node as a child of `parent`, and returns its slot. The root is its own parent, but not its own child. A
+    /// node with children must store the CRC-32 of its path and data, for the tree digest. So when `parent` gets its
+    /// first child, `parent_prefix` is called to compute that CRC-32.
     pub(crate) fn insert(
         &mut self,
         parent: Slot,
@@ -272,7 +274,8 @@ impl Nodes {
     }
 
     /// Changes a node's properties other than its data. If `change` modifies the metadata or the children, it must also
-    /// set `prefix`, the cached CRC-32 of the node's path and data.
+    /// set `prefix`, the CRC-32 of the node's path and data. The encoding of a modified node may include that CRC-32,
+    /// and encoding panics if it is missing.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -414,7 +417,8 @@ impl Link {
 
 /// Number of node slots per allocation (chunk). The storage grows one chunk at a time, so existing slots never move.
 const CHUNK: usize = 1024;
-/// Number of slots in a group. Node insertions and removals are counted per group.
+/// Number of consecutive node slots (storage positions) that form a group. Each group has one counter of node
+/// insertions and removals, which lets readers detect changes.
 pub(crate) const GROUP: usize = CHUNK;
 
 /// The positions of all nodes, indexed by slot.
@@ -438,7 +442,8 @@ impl Slots {
         }
     }
 
-    /// Iterates over the nodes in the slots after `top`, each with its parent.
+    /// Iterates over the nodes whose slot number is greater than `top`, yielding each node's slot and its parent's
+    /// slot.
     fn parents_behind(&self, top: Slot) -> impl Iterator<Item = (Slot, Slot)> + '_ {
         let (chunk, within) = (top as usize / CHUNK, top as usize % CHUNK + 1);
         let first = self.chunks[chunk].get(within..).unwrap_or_default();
@@ -473,8 +478,9 @@ impl Slots {
     }
 
     fn vacancy(&self, parent: Slot) -> Slot {
-        // Use the lowest free slot whose number is higher than the parent's, or a new slot if there is none. This way,
-        // the number of slots never exceeds the tree's peak node count multiplied by its depth.
+        // A child must have a higher slot number than its parent. Reuse the lowest such free slot, or append a new slot
+        // if there is none. Lower free slots may stay unused, but the waste is bounded: the number of slots never
+        // exceeds the tree's peak node count times its depth.
         match self.free.range(parent.saturating_add(1)..).next() {
             Some(&free) => free,
             None => self.end(),
@@ -595,8 +601,8 @@ mod tests {
                 assert_eq!(nodes.find(ROOT, name.as_bytes()), Some(*slot));
             }
         };
-        // Grow and shrink the child list across the thresholds between chain and hash table, then grow it far beyond
-        // them.
+        // Add and remove children, so that their storage switches back and forth between a linked list and a hash
+        // table. The last two rounds build large tables.
         for (count, end) in [(9, 0), (20, 3), (9, 2), (700, 100), (1500, 0)] {
             while there.len() < count {
                 let name = format!("{}-{}", count, there.len());

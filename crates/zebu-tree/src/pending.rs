@@ -134,7 +134,7 @@ struct Undo {
     digest: u64,
 }
 
-/// Undo information for one pending node change that the current request has added or overwritten.
+/// An undo entry. Holds a node's pending state from before the current request changed it.
 struct Replaced {
     path: Arc<str>,
     /// Hash of the path.
@@ -337,15 +337,16 @@ impl Pending {
         }
     }
 
-    /// Undoes the most recent changes, until only `mark` entries remain in `self.undo.replaced`. The `order` and
-    /// `owned` queues are not cleaned up. Their leftover entries are harmless, because each refers either to an earlier
-    /// record or to no record.
+    /// Undoes the most recent changes, until only `mark` entries remain in `self.undo.replaced`. Leaves stale entries
+    /// in the `order` and `owned` queues. This is harmless, because those entries are only lookup keys, and the code
+    /// that uses them checks the record that it finds.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
             let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
                 break;
             };
-            // Do not bring back an earlier pending change if its transaction has been applied in the meantime.
+            // The previous record may belong to a transaction that has since been applied. The tree then already has
+            // that state, so remove the record instead of restoring it.
             let before = before.filter(|(zxid, _)| *zxid > self.applied);
             if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
                 match before {

@@ -22,7 +22,8 @@ const COUNT_HARD_LIMIT: &str = "countHardLimit";
 /// Returns the path that a quota applies to, given the `parent` of its `zookeeper_limits` and `zookeeper_stats` nodes.
 /// The root is returned as an empty path. Returns `None` if such nodes have no effect under `parent`.
 ///
-/// Java ZooKeeper checks only the path prefix, so quota nodes under `/zookeeper/quotaX` also count, and apply to `X`.
+/// Quota nodes under a path such as `/zookeeper/quotaX` have no effect. Java ZooKeeper checks only the prefix, and
+/// applies such a quota to `X`.
 pub(crate) fn limited_path(parent: &str) -> Option<&str> {
     let limited = parent.strip_prefix(QUOTA)?;
     (limited.is_empty() || limited.starts_with('/')).then_some(limited)
@@ -280,8 +281,8 @@ mod tests {
         while long.len() < TEXT_BYTES_MAX - 10 {
             long.push_str("k=1,");
         }
-        // The size limit falls inside the number after `bytes=`. Its first digits must not be parsed as a smaller
-        // number.
+        // The parser reads only the first `TEXT_BYTES_MAX` bytes, which cuts off the number after `bytes=`. The
+        // remaining digits must not be parsed as a smaller number.
         check_text(&format!("{long}bytes=1234567890,count=4"), "count=3,bytes=-1");
         check_text(&"x".repeat(TEXT_BYTES_MAX + 1), "count=-1,bytes=-1");
     }

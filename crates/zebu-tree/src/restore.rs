@@ -27,7 +27,7 @@ use crate::node::{GROUP, NONE, ROOT, Slot};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Tree, is_too_deep, quota};
 
-/// Amount of node data, in bytes, that one call to [`Restoration::compare`] compares. This takes about a millisecond.
+/// Limits each call to [`Restoration::compare`] to about this many bytes of node data, which takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
 /// Maximum number of changes per transaction, and the approximate maximum transaction size in bytes. The size is
 /// exceeded only for a single large node.
@@ -55,10 +55,12 @@ const LEFT_OUT: u8 = 1 << 4;
 /// The node is part of the quota definitions below [`QUOTA`]. These nodes are created first, so that the server can
 /// update each quota's usage as the other nodes are created. Otherwise, it would have to scan whole subtrees at once.
 const LIMITS: u8 = 1 << 5;
-/// The node is a quota's `zookeeper_stats` node, or is below one. It is created after the quota's limits.
+/// The node is a quota's `zookeeper_stats` node, or is below one. Nodes with this flag are created after all
+/// `zookeeper_limits` nodes.
 const USAGE: u8 = 1 << 6;
 
-/// Flags that depend only on the snapshot, so they do not change when the trees are compared again.
+/// Mask of the node flags that are computed once, from the snapshot alone. All other flags are recomputed each time the
+/// current tree is compared with the snapshot.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
 /// The order in which nodes are created, by flag: first quota definitions (`LIMITS`), then quota usage nodes (`USAGE`),
@@ -126,7 +128,7 @@ pub struct Restoration {
     /// Id of the placeholder ACL, which a snapshot node gets if its real ACL is missing from the snapshot. If such a
     /// node already exists in the current tree, the restore leaves its ACL unchanged.
     unknown_acl: Option<u32>,
-    /// For each snapshot node, flags for the steps needed to restore it. Indexed by slot.
+    /// The flags (`CREATE`, `DATA` and so on) that say how to restore each snapshot node. Indexed by slot.
     plan: Vec<u8>,
     /// For each snapshot node, how many of its children still need to be created.
     missing: Vec<u32>,
@@ -155,7 +157,8 @@ impl Restoration {
     /// Prepares to restore a snapshot's tree.
     ///
     /// # Errors
-    /// If the snapshot contains a node that some servers could not store.
+    /// If a built-in node is missing or not persistent. Also if a node would crash Java servers, is too deep, or does
+    /// not fit into a transaction.
     pub fn new(mut wanted: Tree) -> Result<Self, Unfit> {
         wanted.make_limits_readable();
         let slots = wanted.nodes.end() as usize;
@@ -179,7 +182,7 @@ impl Restoration {
         Ok(restoration)
     }
 
-    /// Validates all snapshot nodes, and sets the flags that depend only on the snapshot.
+    /// Validates all snapshot nodes, and sets their `LEFT_OUT`, `LIMITS` and `USAGE` flags.
     fn classify(&mut self) -> Result<(), Unfit> {
         let Self {
             wanted, plan, left_out, ..
@@ -226,7 +229,7 @@ impl Restoration {
         Ok(())
     }
 
-    /// Returns the number of ephemeral nodes in the snapshot, which are not restored.
+    /// Returns the number of snapshot nodes that are not restored: the ephemeral nodes and any nodes below them.
     #[must_use]
     pub const fn left_out(&self) -> usize {
         self.left_out
@@ -298,9 +301,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // The parent has no match in the snapshot, but that may be only because it or an ancestor must be
-                // deleted and recreated. This node may then still be in the snapshot, so look it up by path. Skip the
-                // lookup if `counters` is empty, because no node is being recreated in that case.
+                // This node may be deleted only because an ancestor must be recreated. It will then be recreated too,
+                // and must keep its child counter. Its parent has no match, so look it up in the snapshot by path. An
+                // empty `counters` map means that no node is being recreated, so the lookup can be skipped.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -393,7 +396,8 @@ impl Restoration {
             && bytes < TXN_BYTES_MAX
             && let Some(slot) = self.surplus.pop()
         {
-            // The session that owned the node may have ended since the comparison.
+            // The node may have disappeared since `compare` marked it for deletion, for example because its session
+            // ended.
             if tree.nodes.contains(slot) {
                 let path = tree.path_of(slot);
                 bytes += path.len() + CHANGE_BYTES;
@@ -455,8 +459,8 @@ impl Restoration {
             let of_parent = self.counter(parent);
             let missing = &mut self.missing[parent as usize];
             *missing = missing.saturating_sub(1);
-            // Creating a child raises its parent's child counter (`cversion`). Leave room for the siblings still to be
-            // created, so that the last one brings the counter to its target value.
+            // Each create raises the parent's child counter (`cversion`) by at least 1, and the last create must bring
+            // it to its target value. So subtract the number of siblings still to be created from the target.
             let later = i32::try_from(*missing).unwrap_or(i32::MAX);
             changes.push(Txn::Create(CreateTxn {
                 kind: match wanted.owner(slot) {

@@ -24,15 +24,15 @@ pub struct Settings {
     pub any_sasl_user: Option<Arc<Id>>,
     /// `enforceQuota`: refuse writes that exceed a hard quota.
     pub enforce_quota: bool,
-    /// Called with the path of each write refused by a hard quota. May differ between servers.
+    /// Called with the path of each write refused by a hard quota. Each server may use a different callback.
     pub quota_refused: QuotaRefused,
     /// `digest.enabled`: transactions and snapshots contain the tree digest.
     pub digest: bool,
     /// `closeSessionTxn.enabled`: the transaction that closes a session lists the ephemeral nodes that it deletes.
     pub close_session_txn: bool,
-    /// `multi.create2Txns`: inside a multi, log a create2 as a create2 instead of a create. Java ZooKeeper up to 3.7.1
-    /// and 3.8.1 skips every multi that contains a create2, so enable this only if no such release will ever read the
-    /// log.
+    /// `multi.create2Txns`: whether a multi may contain `create2` transactions. If false, they are logged as plain
+    /// `create` transactions. Java ZooKeeper up to 3.7.1 and 3.8.1 skips every multi that contains a `create2`, so
+    /// enable this only if no such release will ever read the log.
     pub create2_txns_in_multi: bool,
     /// Maximum frame size that clients and servers accept, in bytes (`jute.maxbuffer`).
     pub txn_bytes_max: usize,
@@ -42,8 +42,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns whether one of the optional schemes (`digest`, `sasl` or `x509`) is enabled for ACLs. Returns `false`
-    /// for any other scheme, even one that ACLs can use.
+    /// Returns whether `scheme` is an optional ACL scheme (`digest`, `sasl` or `x509`) and is enabled. Callers must
+    /// handle the always-available schemes `world` and `ip` themselves, because this returns `false` for them.
     #[must_use]
     pub fn has_scheme(&self, scheme: &str) -> bool {
         match scheme {

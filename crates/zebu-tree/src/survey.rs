@@ -21,7 +21,7 @@ pub struct Survey {
     /// For each subtree, whether a single child contains more than half of its data. [`Survey::largest`] skips these
     /// subtrees.
     is_passage: Vec<bool>,
-    /// Number of groups of node slots that remain to be examined in the current pass over the tree.
+    /// Steps left in the current pass over the tree. Each step examines one group of 1024 node slots.
     groups_left: usize,
     pass: Pass,
 }

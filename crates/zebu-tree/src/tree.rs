@@ -47,8 +47,8 @@ pub struct Tree {
     pub(crate) digest: u64,
     /// Number of nodes that have a non-ASCII path and are included in the tree digest.
     pub(crate) foreign_paths: usize,
-    /// Whether the leader of the current epoch encodes paths in a character set other than UTF-8 when it computes tree
-    /// digests. `None` if this is not known.
+    /// Cached result of checking whether digest mismatches are caused by the leader's character set. A Java leader that
+    /// does not use UTF-8 computes different digests for non-ASCII paths. `None` if there is no cached result.
     pub(crate) charset: Option<Charset>,
     pub(crate) replayed: Replayed,
     pub(crate) digest_log: VecDeque<(Zxid, u64)>,
@@ -104,8 +104,8 @@ impl Tree {
         self.change_digest("", digest::node(prefix, stat));
     }
 
-    /// Creates the server's own nodes if they are missing. This is not a transaction and does not change their parents'
-    /// `cversion`.
+    /// Creates `/zookeeper`, `/zookeeper/quota` and `/zookeeper/config` if they are missing. This is not a transaction
+    /// and does not change their parents' `cversion`.
     pub(crate) fn ensure_system_nodes(&mut self) {
         let fresh = StatPersisted::default();
         let config = StatPersisted { aversion: -1, ..fresh };
@@ -433,7 +433,7 @@ pub(crate) struct State<'a> {
 pub struct NodeView<'a> {
     tree: &'a Tree,
     slot: Slot,
-    /// The node, fully decoded, because most callers need several of its fields.
+    /// The node's decoded fields. They are all decoded up front, because most callers need several of them.
     body: Body<'a>,
 }
 

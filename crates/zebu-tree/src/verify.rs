@@ -56,7 +56,7 @@ pub(crate) struct Charset {
 }
 
 impl Tree {
-    /// Compares the tree with the digest in `record`, which must be the last applied transaction.
+    /// Compares the tree's digest with the digest in `record`. Call this right after applying `record`.
     pub fn verify(&mut self, record: &TxnRecord) -> Verdict {
         match record.digest {
             Some(digest) => self.verify_digest(record.header.zxid, digest.version, digest.tree),
@@ -201,7 +201,8 @@ mod tests {
     #[test]
     fn different_tree_is_distinguished_from_different_character_set() {
         let paths = ["/a", "/é", "/é/b"];
-        // The digest that a Java server computes if no locale is set: each non-ASCII character becomes a question mark.
+        // A Java server without a locale replaces each non-ASCII character in a path with `?` when it computes the
+        // digest.
         let in_ascii = tree(1, &["/a", "/?", "/?/b"]).digest();
         let other = tree(1, &["/a", "/é", "/é/c"]).digest();
         let mut tree = tree(1, &paths);
@@ -209,12 +210,13 @@ mod tests {
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         let is_different = |verdict| matches!(verdict, Verdict::Different(_));
         assert!(is_different(verdict(&mut tree, other)));
-        // The character set is detected at the first digest mismatch in an epoch, and then assumed for the rest of that
-        // epoch.
+        // The leader's character set is detected only once per epoch, at the first digest mismatch. Start a new epoch
+        // to trigger a new detection.
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);
-        // A matching digest shows that the character set is UTF-8 after all.
+        // A matching digest proves that the leader encodes paths as UTF-8, so later mismatches count as real
+        // differences again.
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         assert!(is_different(verdict(&mut tree, other)));
     }

@@ -19,8 +19,8 @@ use crate::leader::{LeaderEffect, LearnerId};
 /// Initial batch size in bytes. Large enough to keep a fast connection busy while the next batch is prepared, and small
 /// enough to serve a hundred learners at once.
 const PORTION_BYTES: usize = 512 << 10;
-/// Maximum batch size in bytes. Batches grow while new transactions arrive faster than the learner receives them. One
-/// batch of this size holds the entire in-memory history.
+/// Maximum batch size in bytes, equal to the size limit of the in-memory history. Batches grow towards this size while
+/// new transactions arrive faster than the learner receives them.
 const PORTION_BYTES_MAX: usize = crate::history::BYTES_MAX;
 /// Estimated overhead per transaction in a batch, in bytes. It matters only for very small transactions.
 const TXN_BYTES: usize = 64;
@@ -118,8 +118,8 @@ pub(crate) enum Next {
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// Last transaction in the on-disk log. `None` if the log cannot be read, in which case a learner receives all
-    /// missing transactions in one batch.
+    /// Last transaction in the on-disk log, or `None` if log reads are not enabled. Log reads also pace the batches, so
+    /// without them a learner is sent all missing transactions at once.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -129,16 +129,16 @@ pub(crate) struct CatchUp {
     learner: LearnerId,
     /// The last zxid in the learner's own history before synchronization began.
     last_zxid: Zxid,
-    /// A zxid after which the learner's log is known to contain all of this server's transactions, or `None` if
-    /// unknown. Earlier transactions may be only in the learner's snapshot.
+    /// Transactions after this zxid were sent to the learner as proposals, so they are in its log. Earlier transactions
+    /// may be only in its snapshot. `None` if unknown.
     logged_after: Option<Zxid>,
     /// How the learner is being synchronized (by snapshot or by transactions), and the zxid up to which it has the
     /// history, counting everything sent so far. `None` until the method has been chosen.
     sent: Option<(SyncKind, Zxid)>,
     /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
-    /// Whether the last [`LogRead`] was an empty one, issued only to wait until the learner has received all data sent
-    /// so far ([`CatchUp::pause`]).
+    /// Whether the synchronization is paused until the learner has received everything sent so far. See
+    /// [`CatchUp::pause`].
     is_pausing: bool,
     portion_bytes: usize,
     /// The learner's lag when the previous batch was prepared: the history's last zxid minus the last zxid sent to the
@@ -191,8 +191,8 @@ impl CatchUp {
         self.start(plan, Vec::new(), committed, out)
     }
 
-    /// Starts synchronizing a learner that is already up to date, by sending it an empty DIFF. Its last zxid may mark
-    /// the start of an epoch instead of a transaction.
+    /// Starts synchronizing a learner that is already up to date, by sending it an empty DIFF. Unlike `begin`, this
+    /// also works if the learner's last zxid marks the start of the current epoch and so is not in the history.
     pub(crate) fn begin_complete(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let after = self.last_zxid;
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
@@ -214,9 +214,8 @@ impl CatchUp {
         };
         match part.filter(|part| part.continues(sent)) {
             Some(part) => self.send(part.entries, out),
-            // The last log read requested no transactions. It only waited for the learner to receive earlier data, so
-            // there is nothing to send. The transactions that the learner needs next may have been evicted from memory,
-            // but they are still in the log.
+            // A pause has ended. Pauses read nothing, so an empty result is expected. If the learner's next
+            // transactions were evicted from memory in the meantime, `next` reads them from the log.
             None if self.is_pausing => {}
             None => return Next::Lost,
         }
@@ -233,8 +232,8 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // Send the higher of the two zxids. `after` can be higher than the last transaction's zxid if it marks the
-            // start of a new epoch.
+            // DIFF normally carries this server's last zxid. The learner's last zxid (`after`) can be higher if it
+            // marks the start of a new epoch, so send whichever is higher.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -293,9 +292,9 @@ impl CatchUp {
         Next::Read(LogRead {
             learner: self.learner,
             after,
-            // Let the log read also cover transactions that are still in memory. New writes may evict them while this
-            // batch is being read and sent. If each read stopped where the in-memory transactions begin, the learner
-            // might never catch up.
+            // Read as far as the log is durable, including transactions that are still in memory. New writes may evict
+            // those while this batch is being read and sent. If each read stopped where the in-memory transactions
+            // begin, the learner might never catch up.
             until: committed
                 .durable
                 .map_or(recent.base(), |durable| recent.last_until(durable)),
@@ -304,8 +303,8 @@ impl CatchUp {
         })
     }
 
-    /// Pauses the synchronization until the learner has received all data sent so far. This is done with a log read
-    /// request for no transactions, because a read's result is delivered only after that data has been received.
+    /// Pauses the synchronization until the learner has received everything sent so far. The driver always waits for
+    /// that before it completes a log read, so a pause is simply a request to read zero transactions.
     const fn pause(&mut self, sent: Zxid) -> Next {
         self.needed_after = Some(sent);
         self.is_pausing = true;
@@ -409,9 +408,9 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while clients keep writing. During every log read, 30 transactions of 100 KiB are
-    /// written, and `during_first` more during the first read. Returns the transactions sent to the learner after the
-    /// first synchronization message.
+    /// Synchronizes a learner while clients keep writing. Each log read is accompanied by 30 new transactions of 100
+    /// KiB. `during_first` is the number of extra transactions written before the first read completes. Returns the
+    /// zxids of the proposals sent to the learner.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);
@@ -453,7 +452,8 @@ mod tests {
         assert_eq!(catch_up_with_writers(Zxid(1), 0)[0], Zxid(2));
     }
 
-    /// While the learner receives the tree or the first batch, more transactions are written than fit in memory.
+    /// Clients write heavily while the learner receives the tree or its first batch of transactions. The new
+    /// transactions do not all fit in memory.
     #[test]
     fn transactions_that_leave_memory_during_a_transfer_are_read_from_the_log() {
         let many = BYTES_MAX / (100 << 10) + 100;

@@ -142,15 +142,16 @@ struct Looking {
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that are already leading or following, whichever election round the votes belong to.
     outside: BTreeMap<Sid, Ballot>,
-    /// The last vote from each server that this server has replied to, so that it does not reply to the same vote
-    /// twice. Reset each time this server periodically resends its own proposal.
+    /// For each server, the last of its votes that this server answered. Prevents answering the same vote twice.
+    /// Cleared at each periodic resend of this server's proposal.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
-    /// Applies only if this server prefers not to lead: the time at which it proposes itself anyway, unless another
-    /// candidate has appeared by then.
+    /// Deadline for a server that prefers not to lead. If no other candidate has appeared by this time, the server
+    /// proposes itself anyway.
     yields_until: Millis,
-    /// When this server stops waiting for the other voter in a two-voter ensemble, even if that voter is reachable.
+    /// Deadline for the other voter's vote in a two-voter ensemble. After this time, a silent voter is treated as
+    /// unreachable.
     alone_at: Millis,
     /// Time at which this server starts asking the observers for their configuration.
     asks_observers_from: Millis,
@@ -246,15 +247,16 @@ impl Election {
     /// Starts an election.
     pub(crate) fn look(&mut self, standing: Standing, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         self.state = PeerState::Looking;
-        // If the configuration has groups, Java ZooKeeper's election throws an exception when a voter proposes nobody.
+        // A server that prefers not to lead starts with an empty vote, which names no leader. Avoid that if the
+        // configuration has groups, because Java ZooKeeper then throws an exception on a voter's empty vote.
         let may_yield = !standing.is_observer && !self.members.committed().is_hierarchical();
         self.standing = Standing {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server that proposes nobody starts at election round 0, so that it adopts the other servers' round. This
-        // matters even for a non-voter, which may be a voter in a proposed configuration that it has not seen yet. If
-        // its round were higher than theirs, it would ignore their proposals, and they would ignore its vote.
+        // A server with an empty vote starts at round 0, so that it adopts the other servers' round. With a higher
+        // round, it would ignore their proposals, and they would ignore its empty vote. This also matters for a server
+        // that considers itself a non-voter: a proposed configuration that it has not seen yet may need its vote.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -278,9 +280,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // The previous leader may have refused this server for having accepted a later epoch. A leader does that
-            // unless it knows how recent the voter's history is. So send that leader a vote for this server, which
-            // states its epoch and last zxid, even though this server is not proposing anyone yet.
+            // The last leader refused this server, possibly because this server has accepted a later epoch. That leader
+            // will keep refusing until it learns how recent this server's history is. An empty vote does not carry that
+            // information. So send that leader a vote for this server, which includes its epoch and last zxid.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -512,9 +514,9 @@ impl Election {
         // this server. Either that leader is about to be replaced, or the rest of the ensemble was restored from a
         // backup.
         //
-        // Compare the leader's epoch with that of this server's last transaction, not with `currentEpoch`. The saved
-        // epoch may belong to a leader that failed before it was established. The next leader announces an earlier
-        // epoch until it is established, and may need this server for a quorum.
+        // Compare the leader's epoch with the epoch of this server's last transaction. `currentEpoch` can be too high:
+        // it may come from a leader that failed before establishing its epoch. The next leader may then announce a
+        // lower epoch until it establishes its own, and it may need this server for a quorum.
         let own_epoch = match self.standing.last_zxid {
             NO_HISTORY => 0,
             last => i64::from(last.epoch().0),
@@ -536,8 +538,8 @@ impl Election {
         None
     }
 
-    /// Returns whether this server may be missing transactions that it had according to `vote`. This is the case if it
-    /// has lost its data, or if its epoch and last zxid are lower than those in `vote`.
+    /// Returns whether this server may have lost transactions since `vote` was cast for it. That is the case if its
+    /// data is gone, or if its epoch and last zxid are now lower than those recorded in `vote`.
     fn may_lack_history_of(&self, vote: &Vote) -> bool {
         let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
         self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)
@@ -546,8 +548,9 @@ impl Election {
     /// Returns whether a quorum agrees with `ballot`, and the leader named in it has itself reported that it is
     /// leading. The second condition keeps this server from joining a leader that has failed.
     ///
-    /// A quorum of the committed configuration is enough. An uncommitted configuration may have been lost together with
-    /// its leader. This is safe, because the leader itself needs a quorum of every configuration.
+    /// Only a quorum of the committed configuration is required, because an uncommitted configuration may have been
+    /// lost together with its leader. Joining on that quorum alone is safe, because the leader still needs a quorum of
+    /// every configuration.
     ///
     /// Source: `FastLeaderElection.checkLeader`.
     fn is_elected(&self, votes: &BTreeMap<Sid, Ballot>, ballot: &Ballot) -> bool {
@@ -706,8 +709,8 @@ impl Election {
         }
     }
 
-    /// Sends this server's proposal to the observers, if the ensemble is reconfigurable. Their replies contain their
-    /// configuration.
+    /// Asks the observers for their configuration, if the ensemble is reconfigurable. The request is an ordinary
+    /// election notification with this server's vote. Every reply includes the sender's configuration.
     fn ask_observers(&self, out: &mut Vec<Outgoing>) {
         if !self.members.is_dynamic() {
             return;

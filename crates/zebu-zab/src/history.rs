@@ -159,9 +159,9 @@ impl RecentHistory {
         self.entries.range(start..)
     }
 
-    /// Chooses how to synchronize a learner whose history ends at zxid `peer`. The learner's log is known to contain
-    /// all transactions after `logged_after`. Returns [`SyncPlan::Older`] if memory does not hold all the transactions
-    /// that the learner needs.
+    /// Chooses how to synchronize a learner. `peer` is the learner's last zxid. `logged_after` limits truncation: only
+    /// transactions after that zxid are known to be in the learner's log. Returns [`SyncPlan::Older`] if the learner
+    /// needs transactions that are no longer in memory.
     #[must_use]
     pub(crate) fn plan(&self, peer: Zxid, logged_after: Option<Zxid>) -> SyncPlan {
         let last = self.last();
@@ -195,9 +195,9 @@ impl RecentHistory {
     /// history. The log must contain that transaction.
     ///
     /// A Java learner truncates its log after the first record at or beyond the requested zxid. So if the log lacks the
-    /// requested transaction, the next record, which is uncommitted, stays in the log permanently. This can happen
-    /// because a log never contains the start of an epoch, nor transactions that the learner received as part of a
-    /// snapshot. Java leaders request a truncation even in these cases.
+    /// requested transaction, the next record, which is uncommitted, stays in the log permanently. Two kinds of zxid
+    /// have no log record: the start of an epoch, and transactions received as part of a snapshot. Java leaders request
+    /// a truncation even in these cases.
     fn can_truncate(&self, peer: Zxid, logged_after: Option<Zxid>) -> bool {
         #[cfg(feature = "faults")]
         if self.truncates_anywhere {
@@ -208,11 +208,11 @@ impl RecentHistory {
     }
 }
 
-/// Transactions from the on-disk log that are older than those in memory.
+/// A batch of transactions read from the on-disk log for a learner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPart {
-    /// Zxid of the transaction that precedes `entries` in the log: the last one at or before the zxid after which the
-    /// read was asked to start.
+    /// Zxid of the transaction that precedes `entries` in the log. This is the read request's `after` zxid if the log
+    /// contains it, and otherwise the closest earlier transaction.
     pub before: Zxid,
     /// The transactions after `before`.
     pub entries: Vec<Proposal>,
@@ -227,16 +227,16 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether these transactions continue, without a gap, a history whose last zxid is `last`. Normally,
-    /// `before` must equal `last`. But if `last` marks the start of an epoch, it has no record in the log, and `before`
-    /// is an earlier transaction.
+    /// Returns whether this batch directly follows the zxid `last`, without a gap. Normally, the log record that
+    /// precedes the batch (`self.before`) must be `last` itself. The start of an epoch has no log record, so if `last`
+    /// is one, any earlier record is accepted.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
     }
 
-    /// Chooses how to synchronize a learner whose history ends at zxid `peer`. Call this only if the leader's in-memory
-    /// history picks up exactly where these transactions end.
+    /// Chooses how to synchronize a learner whose last zxid is `peer`, given the first batch read from the log for that
+    /// learner. Chooses DIFF if the batch continues the learner's history, and a snapshot otherwise.
     pub(crate) fn plan(&self, peer: Zxid) -> SyncPlan {
         let first_behind = self.entries.first().map(|entry| entry.zxid);
         if !self.is_whole() || self.before > peer || first_behind.is_none_or(|first| first <= peer) {
@@ -245,8 +245,8 @@ impl LogPart {
         if self.before == peer || peer.counter() == 0 {
             return SyncPlan::Diff { after: peer };
         }
-        // The learner's last transaction is not in this log and belongs to an earlier epoch. Replace the learner's
-        // state with a snapshot, as `RecentHistory::plan` does.
+        // The learner ends with a transaction from an earlier epoch that this server's log does not contain. Replace
+        // the learner's state with a snapshot, as `RecentHistory::plan` does.
         SyncPlan::Snapshot
     }
 }
@@ -275,8 +275,7 @@ pub(crate) enum SyncPlan {
 mod tests {
     use super::*;
 
-    /// Value for `logged_after` which says that all of the learner's transactions are in its log, not just in a
-    /// snapshot.
+    /// Pass this as `logged_after` for a learner that has all of its transactions in its log.
     const LOGGED_ALL: Option<Zxid> = Some(Zxid::ZERO);
 
     const fn zxid(epoch: i64, counter: i64) -> Zxid {
@@ -294,8 +293,9 @@ mod tests {
         history
     }
 
-    /// The expected plans match those of a Java leader in epoch 3 whose history runs from 0x200000001 to 0x200000011,
-    /// except that a Java leader also truncates across epochs.
+    /// The expected plans are those of a Java leader in epoch 3 whose history runs from 0x200000001 to 0x200000011.
+    /// There is one difference: if truncation would cross an epoch boundary, Java sends TRUNC, but zebu sends a
+    /// snapshot.
     #[test]
     fn the_plans_are_those_of_the_reference() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();
@@ -354,7 +354,7 @@ mod tests {
         );
         // A new ensemble.
         check(&history(zxid(0, 0), &[]), &[(zxid(0, 0), diff(zxid(0, 0)))]);
-        // A history with one transaction, which belongs to a later epoch than `base`.
+        // The history has a base in epoch 2, followed by a single transaction in epoch 4.
         check(
             &history(zxid(2, 5), &[zxid(4, 1)]),
             &[
@@ -365,8 +365,8 @@ mod tests {
                 (zxid(5, 0), SyncPlan::Snapshot),
             ],
         );
-        // A history with more than `count_max` transactions, so the oldest are no longer in memory. A learner that
-        // needs them must be served from the log, even if its last zxid is the start of their epoch.
+        // Epoch 3 has 600 transactions, but only the last 500 are in memory. A learner that needs any of the first 100
+        // must be served from the log. That includes a learner whose last zxid is the start of epoch 3.
         let entries: Vec<Zxid> = (1..=600).map(|counter| zxid(3, counter)).collect();
         check(
             &history(zxid(2, 5), &entries),
@@ -379,8 +379,8 @@ mod tests {
         );
     }
 
-    /// If a Java learner is told to truncate to a transaction that is not in its log, an uncommitted transaction is
-    /// left behind.
+    /// A Java learner truncates its log after the first record at or beyond the requested zxid. If its log lacks that
+    /// zxid, it keeps one uncommitted transaction. So the leader must send a snapshot instead.
     #[test]
     fn no_log_is_truncated_to_a_zxid_that_it_may_lack() {
         for last in [zxid(0, 0), zxid(1, 0), zxid(1, 7)] {
@@ -482,8 +482,8 @@ mod tests {
             SyncPlan::Snapshot,
             "nothing to lead on with"
         );
-        // The learner's last transaction is not in the log, so the learner must remove it. If the log does not show
-        // where to truncate, the learner needs a snapshot.
+        // The learner's last transaction, 7 in epoch 2, is missing from the leader's log. The histories have diverged,
+        // so the learner gets a snapshot.
         let other = part(zxid(1, 3), &[zxid(3, 1), zxid(3, 2)]);
         assert_eq!(other.plan(zxid(2, 7)), SyncPlan::Snapshot);
         assert_eq!(other.plan(zxid(2, 0)), SyncPlan::Diff { after: zxid(2, 0) });

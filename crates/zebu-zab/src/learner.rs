@@ -2,8 +2,8 @@
 //! applies commits.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.Learner`, `Follower`, `Observer`. The order of durable steps is stricter
-//! than in most releases of Java ZooKeeper. First the history becomes durable, then `currentEpoch`. Then the learner
-//! acknowledges `NEWLEADER`, and after that the later proposals.
+//! than in most releases of Java ZooKeeper. The learner first makes the history durable, and then `currentEpoch`. Only
+//! then does it acknowledge `NEWLEADER`. Acknowledgements of new proposals come last.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -40,8 +40,9 @@ pub enum LearnerEffect {
     /// Read a full tree from the leader connection, replacing the current tree. Then call
     /// [`Peer::snapshot_loaded`](crate::Peer::snapshot_loaded).
     LoadSnapshot,
-    /// Replace the history on disk with the loaded tree, and raise `currentEpoch` to the epoch of the tree's last
-    /// transaction. Then call [`Peer::snapshot_installed`](crate::Peer::snapshot_installed).
+    /// The driver must write the loaded tree to disk, replacing the old log and snapshots. It must also raise
+    /// `currentEpoch` to the epoch of the tree's last transaction, and then call
+    /// [`Peer::snapshot_installed`](crate::Peer::snapshot_installed).
     InstallSnapshot(Zxid),
     /// Append a transaction to the log. Call [`Peer::flushed`](crate::Peer::flushed) when it is durable.
     Append(Proposal),
@@ -67,8 +68,8 @@ enum Stage {
     Syncing,
     /// Writing the received tree to disk.
     Installing,
-    /// The learner is appending the leader's history to its log. It stops before the first transaction of a later
-    /// epoch, because that epoch must be saved first.
+    /// Appending the leader's history to the log, one epoch at a time. Each new epoch is saved as `currentEpoch` before
+    /// its first transaction is appended.
     Logging,
     /// Saving the given epoch as `currentEpoch`.
     SavingCurrent(Epoch),
@@ -198,7 +199,7 @@ impl Learner {
         matches!(self.stage, Stage::Acknowledged | Stage::Broadcast)
     }
 
-    /// Returns whether the leader's tree is about to replace the history on disk.
+    /// Returns whether a snapshot received from the leader is being written to disk, replacing this server's old data.
     pub(crate) fn is_installing(&self) -> bool {
         self.stage == Stage::Installing
     }
@@ -209,8 +210,8 @@ impl Learner {
         self.leader
     }
 
-    /// Returns the committed transactions in memory; these are never rolled back. Until the leader is established, some
-    /// committed transactions may be missing.
+    /// Returns the recent transactions in memory. Once the leader's epoch is established, they are all committed and
+    /// are never rolled back. Transactions committed during synchronization are added only at that point.
     pub(crate) const fn history(&self) -> &RecentHistory {
         &self.history
     }
@@ -270,8 +271,8 @@ impl Learner {
         self.leave(LEADER_LOST, out);
     }
 
-    /// Reports that the connection to the leader is open. `config` is the version of this server's committed
-    /// configuration.
+    /// Called when the connection to the leader has opened. Sends this server's id and accepted epoch to the leader.
+    /// `config` is the version of this server's committed configuration.
     pub(crate) fn connected(&mut self, config: ConfigVersion, now: Millis, out: &mut Effects) {
         if self.stage != Stage::Connecting {
             return;
@@ -423,8 +424,8 @@ impl Learner {
             self.stage = Stage::Syncing;
         } else {
             // This server lacks the transaction that the leader asked it to truncate to. Reconnect and request the
-            // whole tree. The epoch is already accepted, so acknowledging it again will not count towards a quorum a
-            // second time.
+            // whole tree. Repeating the handshake is safe: this server has already accepted the epoch, so the leader
+            // will not count its acceptance twice.
             self.wants_snapshot = true;
             self.stage = Stage::Connecting;
             out.push(LearnerEffect::Connect(self.leader).into());
@@ -461,8 +462,9 @@ impl Learner {
 
     /// Accepts a proposal. Returns `false` if the proposal is a duplicate or out of order.
     fn proposal(&mut self, proposal: Proposal, out: &mut Effects) -> bool {
-        // Ignore transactions that are already in the tree, and failed transactions that reuse the zxid of the previous
-        // transaction. Java leaders send both.
+        // Ignore two kinds of duplicate that Java leaders send. The first is a transaction that is already in the tree.
+        // The second repeats the previous zxid: a Java leader logs an undecodable request as a failed transaction
+        // without assigning a new zxid.
         if self.stage == Stage::Syncing && (proposal.zxid <= self.history.last() || proposal.zxid == self.last) {
             return false;
         }
@@ -548,10 +550,11 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration that the leader sent with `NEWLEADER`. If it comes from a change that is not
-    /// committed yet, activation waits for the commit (Java ZooKeeper does not wait). Any other configuration is
-    /// already committed, because a quorum accepted it along with the leader's history. The two cases are told apart by
-    /// the configuration's version, because observers never receive the proposal for the change.
+    /// Activates the configuration that the leader sent with `NEWLEADER`, unless it is still only a proposal. A
+    /// proposed change takes effect when its commit arrives, although Java ZooKeeper activates it at once. The
+    /// configuration's version is the zxid of the change. The change is still a proposal if that zxid is an uncommitted
+    /// transaction of the current epoch. Older changes were committed along with the leader's history. Searching the
+    /// pending proposals would not work, because observers never receive proposals.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -565,8 +568,8 @@ impl Learner {
         }
     }
 
-    /// Requests that the configuration received from the leader be saved to disk. It must be saved before the leader's
-    /// whole history is durable here. From that point on, this server could win an election, and would need the
+    /// Asks the driver to save the configuration received from the leader. This must happen before the leader's
+    /// snapshot or epoch is saved. With those on disk, this server could win an election, and would need the
     /// configuration to lead.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
@@ -589,7 +592,7 @@ impl Learner {
         }
     }
 
-    /// Reports that the leader's tree has replaced the history on disk.
+    /// Called once the snapshot received from the leader is on disk and has replaced this server's old data.
     pub(crate) fn snapshot_installed(&mut self, out: &mut Effects) {
         if self.stage == Stage::Installing {
             self.is_snapshot_pending = false;
@@ -613,7 +616,9 @@ impl Learner {
         self.check_logged(out);
     }
 
-    /// Returns the last transaction that may be logged under the saved `currentEpoch`, and the epoch to save next.
+    /// Plans the next step in writing the leader's history to the log. Returns the zxid to append up to, and the epoch
+    /// to save as `currentEpoch` afterwards. A step ends before the first transaction of a later epoch. The last step
+    /// ends with the history, and saves the leader's epoch.
     fn next_part(&self) -> (Zxid, Epoch) {
         let current = self.own.current_epoch;
         let index = self

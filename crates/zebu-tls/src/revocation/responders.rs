@@ -49,8 +49,8 @@ pub(crate) struct Responders {
 
 #[derive(Debug, Default)]
 struct Statuses {
-    /// The most recently used cache entries. When this map holds half of [`CERTIFICATES_MAX`] entries, it becomes the
-    /// `earlier` map, whose old entries are dropped, and a new empty map takes its place.
+    /// The most recently used cache entries, up to half of [`CERTIFICATES_MAX`]. When this map is full, its entries
+    /// move to `earlier`, and the previous contents of `earlier` are evicted.
     recent: HashMap<Question, Arc<Known>>,
     earlier: HashMap<Question, Arc<Known>>,
 }
@@ -87,8 +87,8 @@ impl Responders {
         issued: Vec<(CertificateDer<'static>, CertificateDer<'static>)>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Result<(), Unconfirmed> {
-        // Run the OCSP requests so that they continue even if the handshake times out and drops this future. Otherwise,
-        // every later handshake would wait for the same unresponsive responder again.
+        // Spawn a task for each OCSP request, so that the result is cached even if the handshake times out and drops
+        // this future. Otherwise, every later handshake would wait for the same unresponsive responder again.
         let requests = issued.into_iter().map(|(certificate, issuer)| {
             let this = self.clone();
             tokio::spawn(async move { this.ask(&certificate, &issuer, &algorithms).await })
@@ -187,7 +187,7 @@ impl Memory {
     }
 }
 
-/// Returns the first OCSP responder URL in a certificate that uses HTTP.
+/// Returns the first HTTP URL that the certificate lists for an OCSP responder.
 fn responder(certificate: &CertificateDer<'_>) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let mut services = certificate.extensions().iter().flat_map(|extension| {

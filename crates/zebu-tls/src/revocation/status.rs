@@ -33,7 +33,8 @@ pub(super) struct CertificateId {
 }
 
 impl CertificateId {
-    /// Returns the id of `certificate`, issued by `issuer`. Returns `None` if either certificate cannot be parsed.
+    /// Builds the OCSP identifier (`CertID`) for `certificate`. `issuer` is the certificate of the CA that issued it.
+    /// Returns `None` if either certificate cannot be parsed.
     pub(super) fn new(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
         let (_, issuer) = x509_parser::parse_x509_certificate(issuer).ok()?;

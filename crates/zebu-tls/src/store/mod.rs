@@ -147,8 +147,7 @@ struct SealedKey {
 }
 
 enum KeyForm {
-    /// A private key with no encryption of its own. The password of the store that contained it has already been
-    /// checked.
+    /// A key from a PKCS12 file. It needs no further decryption, because parsing the file already decrypted it.
     Plain(PrivateKeyDer<'static>),
     /// An unencrypted PEM key.
     PlainPem(PrivateKeyDer<'static>),

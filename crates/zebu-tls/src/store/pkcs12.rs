@@ -32,8 +32,8 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
     })
 }
 
-/// Decrypts a private key in `EncryptedPrivateKeyInfo` format. The PKCS12 library can decrypt such a key when it is
-/// inside a PKCS12 file, so this function builds such a file in memory around the key.
+/// Decrypts a private key in `EncryptedPrivateKeyInfo` format. The PKCS12 library works on whole files, so the key is
+/// first wrapped in a minimal in-memory PKCS12 file.
 pub(super) fn open_key(sealed: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, Problem> {
     const VERSION: &[u8] = &[0x02, 1, 3];
     /// 1.2.840.113549.1.7.1

@@ -43,7 +43,8 @@ impl Pending {
         Some(self.record(tree.settings(), context, Ok(txn)))
     }
 
-    /// Returns `change` with its final values filled in, or `None` if the change can no longer be made.
+    /// Records `change` as pending and returns it, or returns `None` if the change is no longer possible. For a create,
+    /// raises `parent_cversion` if needed, so that it exceeds the parent's current `cversion`.
     fn change_exactly(&mut self, tree: &Tree, context: &RequestContext<'_>, mut change: Txn) -> Option<Txn> {
         let zxid = context.zxid;
         match &mut change {

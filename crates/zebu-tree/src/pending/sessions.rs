@@ -55,18 +55,18 @@ impl Pending {
             .iter()
             .filter_map(|hash| self.records.find(*hash, |record| record.hash == *hash));
         let mut pending: Vec<String> = records.filter(is_owned).map(|record| (&*record.path).into()).collect();
-        // Remove duplicates: a node that was created, deleted and created again has several records.
+        // Remove duplicates: a node that was created, deleted and created again appears in `owned` several times.
         pending.sort_unstable();
         pending.dedup();
         paths.append(&mut pending);
         self.with_descendants(tree, paths)
     }
 
-    /// Extends `paths` with all their descendants.
+    /// Returns `paths` together with all nodes below them.
     ///
-    /// An ephemeral node can have children if it was created as a different node type under different server settings.
-    /// The transaction must list the children too: Java servers delete only the listed nodes, and would keep the
-    /// orphans in memory until they restart.
+    /// An ephemeral node normally has no children. But it can have some if it counted as another node type under
+    /// earlier settings, such as `extendedTypesEnabled`. The transaction must list the children too: Java servers
+    /// delete only the listed nodes, and would keep the orphans in memory until they restart.
     fn with_descendants(&self, tree: &Tree, paths: Vec<String>) -> Vec<String> {
         let has_children = |path: &String| match self.find(path) {
             Some(record) => record.state.as_ref().is_some_and(|state| state.children > 0),

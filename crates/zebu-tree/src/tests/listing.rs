@@ -58,7 +58,8 @@ fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     assert_eq!(names(&listing).len(), 6667);
 }
 
-/// A writer that only counts bytes. It keeps two totals: bytes shared with the tree's own data, and all other bytes.
+/// A writer that only counts bytes. `of_tree` counts buffers that are shared with the tree and so need no extra memory.
+/// `others` counts all other bytes.
 #[derive(Default)]
 struct Measured {
     of_tree: usize,
@@ -79,8 +80,8 @@ impl Write for Measured {
     }
 }
 
-/// An encoded child list is a copy, not part of the tree. It must therefore count as extra memory, even if several
-/// replies share the same copy.
+/// A reply that shares a node's data with the tree is not charged for that memory. An encoded child list is a separate
+/// copy, so each reply must be charged for it, even if several replies share the copy.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

@@ -1,5 +1,4 @@
-//! Tests for quotas, and for replaying transactions onto a tree that already reflects them and the transactions after
-//! them.
+//! Tests for quotas, and for replaying old transactions onto a newer state of the tree.
 
 use alloc::format;
 
@@ -64,9 +63,9 @@ fn quota_of_a_missing_path_starts_at_zero() {
     assert_eq!(usage(&bench.tree, "/q"), (1, 4));
 }
 
-/// When a `zookeeper_limits` node whose path begins with `/zookeeper` is deleted, Java ZooKeeper strips the first 16
-/// characters (the length of `/zookeeper/quota`) from the parent's path. It then removes the quota on the remaining
-/// path, even if the deleted node did not belong to that quota.
+/// Deleting an unrelated `zookeeper_limits` node must not remove a quota. Java ZooKeeper gets this wrong for paths that
+/// begin with `/zookeeper`. It strips the first 16 characters (the length of `/zookeeper/quota`) from the parent's
+/// path, and removes the quota on the remaining path.
 #[test]
 fn only_deleting_limits_below_quota_ends_a_quota() {
     let mut bench = Bench::new(Settings::default());
@@ -90,7 +89,8 @@ fn nodes_that_stop_java_servers_are_neither_created_nor_deleted() {
     let path = "/zookeeper/zookeeper_limits";
     let refused = error(ErrorCode::BadArguments);
     assert_eq!(bench.run(&create(path, CreateMode::Persistent)), refused);
-    // A Java leader accepts this create. When the node is deleted, all Java servers crash, including the leader.
+    // Simulate a Java leader, which would create the node. Deleting it must still be refused, because the delete would
+    // crash all Java servers.
     let mut made = bench.prepare(&create("/zookeeper/other", CreateMode::Persistent));
     if let Txn::Create(txn) = &mut made.txn {
         txn.path = path.into();
@@ -112,8 +112,9 @@ fn usage_of_a_quota_stays_readable_for_java() {
     assert_eq!(data(&bench, &stats), b"count=-1,bytes=-1");
 }
 
-/// Java ZooKeeper computes the root's usage when the root's `zookeeper_stats` node is created, but never updates it,
-/// because quotas on the root have no effect. Zebu refuses limits on the root, because they crash Java servers.
+/// As in Java ZooKeeper, the root's usage is computed once, when its `zookeeper_stats` node is created, and is never
+/// updated. The root cannot have limits: zebu refuses to create its `zookeeper_limits` node, because that node crashes
+/// Java servers.
 #[test]
 fn usage_of_the_root_is_counted_when_its_node_is_created() {
     let mut bench = Bench::new(Settings::default());
@@ -121,7 +122,8 @@ fn usage_of_the_root_is_counted_when_its_node_is_created() {
     bench.run(&create("/zookeeper/quota/zookeeper_limits", CreateMode::Persistent));
     assert!(bench.tree.node("/zookeeper/quota/zookeeper_limits").is_none());
     bench.run(&create("/zookeeper/quota/zookeeper_stats", CreateMode::Persistent));
-    // Six nodes and eight bytes: four initial nodes without data, and two other nodes with four bytes each.
+    // The root's usage is six nodes and eight bytes. The four built-in nodes have no data, and the two new nodes have
+    // four bytes each.
     assert_eq!(usage(&bench.tree, ""), (6, 8));
     bench.run(&create("/b", CreateMode::Persistent));
     assert_eq!(usage(&bench.tree, ""), (6, 8));

@@ -26,9 +26,9 @@ fn with_ttl_nodes() -> Settings {
     }
 }
 
-/// `Pending` keeps a hash table with one record per changed node, and all records of one transaction have the same
-/// zxid. In a large table, many of them also share the hash bits that select their bucket. To remove the right record,
-/// the whole hash must be compared.
+/// `Pending` keeps one hash table record per changed node, and must remove the right records when a transaction is
+/// applied. The zxid alone cannot identify a record: a large multi creates many records with the same zxid, and some of
+/// them collide in the table. So the full path hash must be compared too.
 #[test]
 fn nothing_is_pending_after_the_last_transaction_is_applied() {
     let mut bench = Bench::new(Settings::default());

@@ -69,9 +69,9 @@ fn replay_onto_any_later_state_gives_the_same_result() {
 fn dump(tree: &Tree, quotas: QuotaNodes) -> Dump {
     match quotas {
         QuotaNodes::Fixed => Dump::of(tree),
-        // Leave quota usage out of the comparison. The recorded usage can depend on writes made while the quota had no
-        // limits, or while a nested quota covered the written node. Replay does not reproduce such values, either here
-        // or in Java ZooKeeper.
+        // Leave quota usage out of the comparison, because replay cannot always reproduce it, in zebu or in Java
+        // ZooKeeper. A quota misses writes made while it has no limits, and writes that are charged to a nested quota.
+        // Its usage therefore depends on which quotas existed at the time of each write.
         QuotaNodes::Free => Dump::of(tree).without_usage(),
     }
 }

@@ -70,8 +70,8 @@ impl Server {
         }
     }
 
-    /// Restores the tree to `wanted`, the tree from a snapshot. `random` decides how many transactions are in flight.
-    /// Returns the differences found by the first comparison of the two trees.
+    /// Makes this server's tree match `wanted`, a tree loaded from a snapshot. `random` decides how many transactions
+    /// are in flight. Returns how the two trees differed before the restore.
     fn restore(&mut self, wanted: Tree, random: &mut Random) -> Difference {
         let mut restoration = Restoration::new(wanted).unwrap();
         let mut first = None;
@@ -244,7 +244,7 @@ fn names_of_sequential_nodes_do_not_come_again() {
     let queue = server.tree.node("/queue").unwrap();
     assert_eq!(queue.children().collect::<Vec<_>>(), ["n-0000000010"]);
 
-    // A child counter that is higher than in the snapshot is not lowered.
+    // If the current tree's child counter (`cversion`) is higher than the snapshot's, the restore must not lower it.
     let mut server = Server::new(with_used_queue(Settings::default()));
     let mut other = Server::new(Tree::new(Settings::default()));
     other.run(&create("/queue", CreateMode::Container, -1));
@@ -292,8 +292,9 @@ fn limits_of_quotas_become_readable_for_old_java_servers() {
     assert_eq!(String::from_utf8(data.unwrap()).unwrap(), "count=5,bytes=-1");
 }
 
-/// Returns the tree from a snapshot that contains the initial nodes plus `nodes`. Each entry is a path, an owner field
-/// and an ACL id. The snapshot contains only the open ACL.
+/// Builds a tree as if loading a snapshot that contains the built-in nodes plus `nodes`. Each tuple in `nodes` is a
+/// path, an owner field and an ACL key. The snapshot's ACL table is empty, so any key other than `OPEN` refers to a
+/// missing ACL.
 fn loaded(nodes: &[(&str, u64, i64)]) -> Tree {
     let mut loader = zebu_tree::Loader::new(Settings::default());
     let initial = ["", "/zookeeper", "/zookeeper/quota"].map(|path| (path, 0, OPEN));
@@ -327,8 +328,8 @@ fn ttl_nodes_are_restored_by_a_server_that_does_not_know_them() {
     assert_eq!(server.tree.hidden_ttl_nodes(), 2);
     assert!(server.tree.node("/ttl/child").is_some());
     assert!(server.tree.node("/ephemeral").is_none());
-    // Restoring again must find no differences, even though the first restore wrote both TTLs in the current format
-    // instead of copying the snapshot's encoding.
+    // A second restore must find nothing to change. The first restore re-encoded the owner fields of the two TTL nodes,
+    // but their TTLs are the same.
     assert!(server.restore(wanted(), &mut Random::new(1)).is_empty());
 }
 

@@ -25,7 +25,7 @@ impl Twin {
         }
     }
 
-    /// Returns the transaction for a request, and applies it to the state that includes all prepared transactions.
+    /// Returns the transaction for a request. Also applies it to `decided`, so that later requests see its effect.
     pub(crate) fn prepare(&mut self, context: &RequestContext<'_>, request: &Request<'_>) -> Txn {
         let prepared = match request {
             Request::Create(create) => {
@@ -106,7 +106,8 @@ impl Twin {
         if self.is_ephemeral(parent) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
-        // The data of a new `zookeeper_stats` node does not matter: it is replaced when the transaction is applied.
+        // Do not normalize the data of a new `zookeeper_stats` node. Applying the transaction overwrites that data with
+        // the current usage.
         let data = match path.ends_with("/zookeeper_stats") {
             true => Value::from_option(create.data),
             false => stored(&path, create.data),
@@ -405,8 +406,9 @@ fn next(version: i32) -> i32 {
     if version == -2 { 0 } else { version.wrapping_add(1) }
 }
 
-/// Returns whether creating or deleting this node crashes Java servers. They cut off the first 16 characters of the
-/// parent's path, the length of `/zookeeper/quota`, and fail if the remaining string contains no slash.
+/// Returns whether creating or deleting this node would crash Java servers. Java finds the path that a
+/// `zookeeper_limits` node applies to by removing 16 characters (`/zookeeper/quota`) from the start of the parent's
+/// path. It crashes if the remainder contains no slash.
 fn ends_java(path: &str) -> bool {
     let parent = parent_of(path);
     let is_limits = path.ends_with("/zookeeper_limits") && path.starts_with("/zookeeper");

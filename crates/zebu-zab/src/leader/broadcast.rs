@@ -173,10 +173,10 @@ impl Leader {
 
     /// Sends the commits that were held back while a follower was being synchronized.
     ///
-    /// A follower cannot use commits until it is synchronized, and Java followers mishandle early commits. If a
-    /// proposal sent before `NEWLEADER` is committed, versions 3.8 and 3.9 up to 3.9.2 fail and write transactions
-    /// twice and out of order (ZOOKEEPER-4394). All versions miss a new configuration unless it is the first pending
-    /// proposal.
+    /// A follower cannot use commits until it is synchronized, and Java followers mishandle early commits in two ways.
+    /// Releases 3.8 and 3.9 (up to 3.9.2) fail if a proposal sent before `NEWLEADER` is committed, and write
+    /// transactions twice and out of order (ZOOKEEPER-4394). All releases fail to activate a committed configuration
+    /// change unless it is their first pending proposal.
     pub(super) fn release_commits(&mut self, id: LearnerId, out: &mut Effects) {
         if self.commits_early() {
             return;

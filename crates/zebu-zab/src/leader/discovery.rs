@@ -86,8 +86,8 @@ impl Leader {
         }
     }
 
-    /// Records which epoch a voter's history belongs to. The voter reported this epoch in its vote during leader
-    /// election.
+    /// Records the `currentEpoch` that a voter reported in its election vote. It shows how recent the voter's history
+    /// is.
     pub(crate) fn note_history(&mut self, sid: Sid, epoch: i64) {
         self.histories.insert(sid, epoch);
     }
@@ -110,8 +110,9 @@ impl Leader {
     /// Returns whether a voter's history may be from a later epoch than this leader's. Such a voter could win an
     /// election, and its history would then replace the transactions committed by this leader.
     ///
-    /// If a later leader exists, this leader will lose its quorum anyway. Otherwise, the other servers were wiped or
-    /// restored from a backup, and only this voter still has the original data.
+    /// An established leader refuses such a voter but does not step down. If a newer leader exists, this leader will
+    /// soon lose its quorum anyway. If none exists, the other servers were wiped or restored from a backup. An election
+    /// would then bring back the voter's pre-restore data.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -120,8 +121,8 @@ impl Leader {
     pub(super) fn discover(&mut self, now: Millis, out: &mut Effects) {
         let known = self.count_all(|learner| learner.stage == Stage::Known);
         // Require a quorum of every configuration. Java ZooKeeper requires only a quorum of the committed
-        // configuration, so a leader of the old configuration and one of the new configuration can begin the same
-        // epoch.
+        // configuration. That lets two leaders begin the same epoch, one under the old configuration and the other
+        // under the new.
         if self.has_quorums(|sid| known.contains(&sid)) {
             if self.is_survivor() {
                 self.epoch = self.survivors_epoch();
@@ -208,10 +209,10 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// A voter that could lead instead always forces this server to step down, but two kinds of server do not. A
-    /// zero-weight voter cannot lead, so the next election would have the same result. A server that is a voter only in
-    /// an uncommitted configuration may have transactions that can no longer be committed. In both cases, the longer
-    /// history matters only if there is no quorum without these servers.
+    /// Normally this server steps down, so that the voter with the longer history can be elected. There are two
+    /// exceptions. A zero-weight voter cannot lead, so the next election would have the same result. A server that
+    /// votes only in an uncommitted configuration may have transactions that can no longer be committed. For these two,
+    /// this server steps down only if it cannot reach a quorum without them.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

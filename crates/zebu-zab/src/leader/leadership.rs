@@ -7,9 +7,9 @@ impl Leader {
     // Stepping down.
 
     /// Hands over leadership. The leader stops as soon as all proposals are committed and every follower has them, or
-    /// after at most one tick. All followers then have the same history, and no client is left with an unknown result.
-    /// The followers see their connections close at the same time, so they start the next election together and decide
-    /// it in the first round.
+    /// otherwise after about one tick. All followers then have the same history, and no client is left with an unknown
+    /// result. The followers see their connections close at the same time, so they start the next election together and
+    /// decide it in the first round.
     ///
     /// The driver should stop proposing transactions ([`Leader::is_handing_over`]). Any further proposals are committed
     /// if time permits. A leader also hands over automatically when its zxid counter is about to overflow.
@@ -61,10 +61,9 @@ impl Leader {
         self.answer_syncs(out);
     }
 
-    /// Starts a new round of pings if `sync` requests are waiting and the previous round is complete. Replies from a
-    /// quorum confirm that this server is still the leader, but only for requests that arrived before the round began.
-    /// Requests that arrive during a round therefore share the next one. With a separate round per request, clients
-    /// that send nothing but `sync` could overload all learners.
+    /// Starts a new round of pings if `sync` requests are waiting and the previous round is complete. A round confirms
+    /// leadership only for requests that arrived before it began. All later requests wait for the next round together.
+    /// With one round per request, clients that send nothing but `sync` could overload all learners.
     fn ping_for_syncs(&mut self, out: &mut Effects) {
         if self.sync_round.is_some_and(|round| !self.has_answered(round)) {
             return;

@@ -138,8 +138,8 @@ struct Learner {
     pings: VecDeque<u64>,
     /// Last ping round that the learner has answered.
     answered_round: u64,
-    /// Last transaction in the leader's history at the moment the leader began forwarding new proposals to this
-    /// learner. Once the learner has acknowledged `NEWLEADER`, it has all transactions up to this one.
+    /// Last zxid of the history sent to the learner during synchronization. Later transactions are forwarded as new
+    /// proposals. The learner's acknowledgement of `NEWLEADER` covers everything up to this zxid.
     history_end: Zxid,
     /// Progress of sending the history to the learner. `None` once the learner has acknowledged the history.
     catch_up: Option<CatchUp>,
@@ -174,7 +174,7 @@ struct PendingSync {
     id: SyncId,
     /// The latest proposal at the time the sync arrived.
     last_proposed: Zxid,
-    /// Number of the first round of pings sent after the `sync` request arrived.
+    /// The ping round that a quorum must answer: the first round started after the `sync` request arrived.
     round: u64,
 }
 
@@ -225,10 +225,10 @@ pub struct Leader {
     /// The proposed configuration, until it is committed.
     reconfig: Option<(Zxid, Arc<QuorumConfig>)>,
     /// Whether the committed configuration names another leader. If so, this server stops committing, and steps down
-    /// once its learners have disconnected or after at most one tick.
+    /// once its learners have disconnected, or otherwise after about one tick.
     is_retired: bool,
-    /// When the timer first fired after the committed configuration named another leader. This server steps down at
-    /// most one tick later.
+    /// Start of the one-tick grace period before a replaced leader steps down. Set by the first call to `tick` after
+    /// `is_retired` becomes true.
     retired_since: Option<Millis>,
     /// For each voter that this leader has synchronized, a zxid after which the voter's log is known to be complete,
     /// because all later transactions were sent to it as proposals. Transactions up to this zxid may be only in the
@@ -240,10 +240,10 @@ pub struct Leader {
     ahead: BTreeSet<Sid>,
     /// Voters that have switched their support to another server since this server was elected.
     elsewhere: BTreeSet<Sid>,
-    /// Whether this server may form a quorum on its own in a two-voter ensemble, as decided by the external tie-breaker
-    /// (the oracle, `oraclePath`).
+    /// Whether the oracle allows this server to form a quorum on its own. The oracle (`oraclePath`) is an external
+    /// tie-breaker for two-voter ensembles.
     may_lead_alone: bool,
-    /// Whether this server was elected without the other voter's vote, in a two-voter ensemble.
+    /// In a two-voter ensemble, whether this server was elected by its own vote alone.
     is_elected_alone: bool,
     /// When the counter part of the zxid reaches this value, the leader steps down so that the counter does not
     /// overflow.
@@ -447,8 +447,9 @@ impl Leader {
         {
             learner.deadline = now.plus(patience_ms);
             if self.phase == Phase::History && !learner.is_observer {
-                // Reset the leader's own timeout too, because it may need this learner for a quorum. If the leader gave
-                // up now, the tree transfer would have to start over.
+                // The leader is still waiting for a quorum to synchronize, and may need this learner. Restart that
+                // `initLimit` timeout too. If it expired, the leader would step down and the transfer would have to
+                // start over.
                 self.phase_began = now;
             }
         }

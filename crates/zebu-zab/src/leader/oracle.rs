@@ -16,12 +16,12 @@ impl Leader {
         self.is_elected_alone = true;
     }
 
-    /// Returns whether the servers for which `has` is true form a quorum of every configuration. If the oracle permits
-    /// this server to decide alone, its own acknowledgement is sufficient.
+    /// Returns whether the servers for which `has` is true form a quorum of every configuration. With the oracle's
+    /// permission, this server alone can be a quorum of a two-voter configuration.
     ///
     /// Each configuration is checked separately, so that a new server can replace the other voter while that voter is
-    /// down. This server then decides alone for the old configuration, and together with the new server for the new
-    /// one.
+    /// down. This server alone is then the quorum of the old configuration. The quorum of the new configuration is this
+    /// server plus the new one.
     pub(super) fn has_quorums(&self, has: impl Fn(Sid) -> bool) -> bool {
         if self.may_lead_alone {
             self.members
@@ -39,8 +39,9 @@ impl Leader {
     /// Returns whether this server may use the oracle's permission to form a quorum without the voter `other`. The
     /// permission no longer applies once `other` is synchronized with this leader.
     ///
-    /// A leader elected by both servers waits for the other server before the epoch begins. Java ZooKeeper does not
-    /// wait, and can lose transactions that only the other server has.
+    /// If both servers voted for this leader, the permission also does not apply until the epoch is established. The
+    /// leader must first hear from the other server, which may have transactions that the leader lacks. Java ZooKeeper
+    /// does not wait, and can lose those transactions.
     fn may_decide_without(&self, other: Sid) -> bool {
         let may_begin = self.is_elected_alone || self.phase == Phase::Broadcast;
         let is_other = |learner: &Learner| learner.sid == Some(other) && !learner.is_observer;

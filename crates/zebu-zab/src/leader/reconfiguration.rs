@@ -49,8 +49,9 @@ impl Leader {
     /// Returns the members that are not connected to this leader, so that the caller can send them the current
     /// configuration. Does so at most once per `syncLimit`; other calls return an empty list.
     ///
-    /// A server that missed some configuration changes may know only voters that have since left the ensemble. With
-    /// Java ZooKeeper, that server never finds the ensemble again.
+    /// A server that missed some configuration changes may know only voters that have since left the ensemble. It
+    /// cannot find the leader by itself, so the leader must contact it. Java leaders do not, so such a server never
+    /// rejoins a Java ensemble.
     pub(crate) fn take_members_to_call(&mut self, now: Millis) -> Vec<Sid> {
         let may_call = self.phase == Phase::Broadcast && !self.is_retired && self.members.is_dynamic();
         if !may_call || now < self.next_call {
@@ -64,9 +65,9 @@ impl Leader {
             .collect()
     }
 
-    /// If the configuration has no version yet, gives it the first zxid of this epoch as its version. The version tells
-    /// other servers that the configuration is in use. Learners receive and accept it when they synchronize with this
-    /// leader.
+    /// Assigns a version to a configuration that has none yet. The version is the zxid that marks the start of this
+    /// epoch. It shows other servers that the configuration is in use. Learners receive and accept it when they
+    /// synchronize with this leader.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;
@@ -79,8 +80,9 @@ impl Leader {
         out.push(RoleOutput::ConfigProposed(config));
     }
 
-    /// Activates a configuration that an earlier leader proposed. The change is committed, because a quorum of each
-    /// configuration now has the leader's history.
+    /// Completes a configuration change that an earlier leader proposed, if there is one. Called when this leader's
+    /// epoch is established. By then, quorums of both the old and the new configuration have synchronized with this
+    /// leader, so the change counts as committed.
     pub(super) fn finish_reconfig(&mut self, out: &mut Effects) {
         if self.members.is_changing() {
             let config = self.members.last_seen().clone();

@@ -267,9 +267,9 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
     ));
 }
 
-/// A follower restarts with uncommitted proposals in its log. It can truncate its log back to the last committed
-/// transaction only if it received that transaction as a proposal. If it received it while synchronizing, the
-/// transaction may be missing from its log.
+/// A follower restarts with uncommitted proposals in its log, and must roll back to the last committed transaction. The
+/// leader sends TRUNC only if it sent that transaction to the follower as a proposal. Otherwise, the follower's log may
+/// have no record to truncate to, so the leader sends a snapshot.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -331,8 +331,8 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     bench.flushed(one);
     let committed = bench.hear(TWO, &ack(one));
     assert_eq!(committed.last(), Some(&Effect(LeaderEffect::Synced(SyncId(2)))));
-    // An acknowledgement of a later proposal confirms leadership, just like a ping reply. The sync is answered before
-    // the commit, because a Java follower expects replies in order (found by chaos tests).
+    // An acknowledgement of a later proposal confirms leadership, just like a ping reply. The leader must answer the
+    // sync before it commits that proposal, because a Java follower expects replies in order (found by chaos tests).
     assert_eq!(bench.sync(3), vec![ping(one)]);
     bench.propose(two);
     bench.flushed(two);
@@ -397,7 +397,8 @@ fn a_leader_resigns_when_a_voter_has_a_longer_history() {
         "who does not vote does not decide"
     );
 
-    // The epoch is compared first, so a log from an earlier epoch counts as the shorter history, however long it is.
+    // Server 3 has more transactions from epoch 1 than the leader, but the leader has already established epoch 2. The
+    // leader stays, and replaces server 3's state with a snapshot.
     let mut bench = Bench::leading();
     bench.connect(THREE, &follower(3, 1));
     let effects = bench.hear(THREE, &promise(zxid(1, 9), Some(Epoch(1))));

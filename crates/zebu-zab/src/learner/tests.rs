@@ -42,8 +42,8 @@ impl Follower {
         Self::with_epochs(Epoch(1), Epoch(2))
     }
 
-    /// Creates a follower that is connecting to a leader. `leaders` is the leader's epoch. `own` is both the follower's
-    /// accepted epoch and its current epoch.
+    /// Creates a follower that has connected to its leader and accepted the epoch `leaders`. Before that, its
+    /// `acceptedEpoch` and `currentEpoch` were both `own`.
     fn with_epochs(own: Epoch, leaders: Epoch) -> Self {
         let own = OwnHistory {
             accepted_epoch: own,

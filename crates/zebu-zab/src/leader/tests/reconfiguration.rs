@@ -119,8 +119,8 @@ fn a_follower_receives_a_change_committed_during_its_synchronization() {
     );
 }
 
-/// The ensemble's data was restored from a backup, but its configuration files were not, so they contain a later
-/// change.
+/// The ensemble's data was restored from a backup, but its configuration files were not. The configuration's version
+/// can therefore be from a later epoch than the data.
 #[test]
 fn an_epoch_is_higher_than_that_of_the_configuration() {
     let begins = |version| {
@@ -376,8 +376,9 @@ fn a_server_that_joins_with_the_change_it_finishes_leads() {
     );
 }
 
-/// Server 4 is a voter only in the proposed configuration. Its history is longer, but the extra transactions can no
-/// longer be committed, so the leader needs server 4 only if there is no quorum without it.
+/// Server 4 is a voter only in the proposed configuration, and has a longer history than the leader. Its extra
+/// transactions can no longer be committed, so the leader just refuses it. The leader resigns only if it cannot reach a
+/// quorum without server 4.
 #[test]
 fn a_longer_history_of_a_voter_of_an_uncommitted_change_counts_only_if_needed() {
     for (voters, is_needed) in [(&[1, 2, 4][..], false), (&[1, 4], true)] {
