@@ -131,8 +131,8 @@ pub struct Plan {
     pub steady_seconds: u32,
     /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
     pub failovers: u32,
-    /// Whether to read back every znode of the million-znode tree once after a restart, in addition to checking the
-    /// znode count that the server reports. With a Java server, this takes half a minute.
+    /// Whether to read all million znodes after a restart, instead of only checking the server's znode count. This is
+    /// done once per server, and takes half a minute with a Java server.
     pub read_back: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a test step needs in order to run: the workspace, a log, and a way to run commands.
+//! The environment of a running test step: the workspace, a log, and a way to run commands.
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read, Write as _};

@@ -3,9 +3,9 @@
 //! Fuzzing uses the same stable toolchain as all other builds; `RUSTC_BOOTSTRAP` unlocks the fuzzer's flags.
 //! Interesting inputs are saved in the target folder and seed the next run.
 //!
-//! The address sanitizer is off by default. zebu's own code is safe Rust, and the fuzz targets look for panics, for
-//! allocations whose size is dictated by the input, and for state that is not restored. Without the sanitizer, the
-//! fuzzer tries ten times as many inputs.
+//! The address sanitizer is off by default, because zebu's own code is safe Rust. The fuzz targets instead look for
+//! panics, for allocations whose size is dictated by the input, and for data that recovery fails to reproduce. Without
+//! the sanitizer, the fuzzer tries ten times as many inputs.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -31,9 +31,9 @@ pub enum Need {
     Go,
     /// The `ss` tool, which lists sockets.
     Iproute2,
-    /// The newest Java ZooKeeper from Maven with its libraries.
+    /// The newest Java ZooKeeper and its libraries, downloaded from Maven.
     MavenZooKeeper,
-    /// The newest Java ZooKeeper 3.8 from Maven with its libraries.
+    /// The newest Java ZooKeeper 3.8 and its libraries, downloaded from Maven.
     MavenZooKeeper38,
     /// The Java client and Curator test suites and their dependencies, from Maven.
     JavaClientTests,

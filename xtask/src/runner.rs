@@ -32,7 +32,7 @@ pub struct Selection {
     pub skip_install: bool,
 }
 
-/// Number of steps that run at the same time, if they can share the machine.
+/// Maximum number of `Machine::Shared` steps that run in parallel.
 const SIDE_BY_SIDE: usize = 3;
 
 /// Runs the selected steps and returns `true` if all passed. Later steps run even if an earlier one fails.
@@ -55,7 +55,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     let mut reports = Vec::new();
     thread::scope(|scope| {
-        // Install in the background (mostly waiting for downloads), so steps without requirements can run meanwhile.
+        // Installing mostly waits for downloads, so do it in the background while steps that need nothing run.
         scope.spawn(|| LazyLock::force(&installation));
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {
@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs the steps in `group` concurrently. `before` steps ran earlier, out of `total` steps in the whole test run.
+/// Runs the steps in `group` concurrently. `before` and `total` are step counts for the progress display.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -99,8 +99,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Divides the selected steps into groups that run concurrently. A low-priority build step shares a group only with its
-/// direct successor in the list of all steps, because the steps after that may need the build's output.
+/// Divides the selected steps into groups that run concurrently. A background build is grouped with the next selected
+/// step only if the two are adjacent in the full list. Any later step may need the finished build.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;

@@ -23,7 +23,7 @@ pub struct Step {
     pub needs: &'static [Need],
     /// Whether other steps can run at the same time.
     pub machine: Machine,
-    /// Runs the step. The step fails if this returns an error or if any counted check failed.
+    /// Runs the step. The step fails if this returns an error or a `Tally` with any failures.
     pub run: fn(&Context) -> Result<Tally>,
 }
 

@@ -13,8 +13,8 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server has only heard about from other servers. Decisions do not require a
-    /// quorum of its voters, but a server elected by those voters may lead.
+    /// A newer configuration that other servers have reported. A server elected by the voters of this configuration may
+    /// lead. However, decisions do not need a quorum of those voters.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -65,8 +65,8 @@ impl Members {
         self.last_seen = Some(config).filter(|config| config.version > self.committed.version);
     }
 
-    /// Records a configuration change that another server has reported and that is not known to be committed. Returns
-    /// whether the change is new to this server.
+    /// Records a configuration change reported by another server. The change may still be uncommitted. Returns whether
+    /// the change is new to this server.
     pub fn hear(&mut self, config: &Arc<QuorumConfig>) -> bool {
         let known = self
             .heard
@@ -111,9 +111,9 @@ impl Members {
     /// Forgets a configuration change whose transaction is missing from the log. `last` is the log's last zxid. Returns
     /// whether a change was forgotten.
     ///
-    /// This cannot lose a committed change: every quorum would include a voter with a longer history, so a server
-    /// lacking the change could not become leader. Java ZooKeeper continues to require a quorum of the unlogged
-    /// configuration, which can leave an ensemble without a leader.
+    /// A committed change cannot be lost this way. A majority of voters has logged any committed change, so a server
+    /// without it cannot win an election. Java ZooKeeper never forgets such a change and keeps requiring a quorum of
+    /// the proposed configuration. That can leave an ensemble without a leader.
     pub fn forget_unlogged(&mut self, last: Zxid) -> bool {
         self.has_unlogged(last) && self.last_seen.take().is_some()
     }
@@ -152,13 +152,13 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether this server should adopt a committed configuration reported by another server. `version` is that
-    /// configuration's version, and must be higher than this server's committed version. `own` is the version of the
-    /// configuration stored in this server's data.
+    /// Returns whether this server should adopt a committed configuration reported by another server. `version` is the
+    /// reported configuration's version. `own` is the version of the configuration stored in this server's data. Only a
+    /// version higher than this server's committed version is adopted.
     ///
-    /// A configuration older than `own` is ignored, unless `own` belongs to a possibly uncommitted change. Otherwise, a
-    /// server that has left the ensemble and restarts with an unversioned configuration could re-form the old ensemble
-    /// together with servers that never learned of its removal.
+    /// A configuration older than `own` is ignored. This guards against a removed server that restarts with an
+    /// unversioned configuration. That server could otherwise re-form the old ensemble together with servers that never
+    /// learned of its removal. The rule does not apply while `own` may still be uncommitted.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -198,8 +198,10 @@ impl Members {
         self.configs().all(|config| config.contains_quorum_where(&has))
     }
 
-    /// Like [`Members::all_quorums`], but for use when the external tie-breaker (the oracle) lets `survivor` continue
-    /// alone. In a two-voter configuration, `survivor` then counts as a quorum by itself if the other voter is gone.
+    /// Returns whether the servers that satisfy `has` form a quorum in both the committed and the last proposed
+    /// configuration, with one exception to [`Members::all_quorums`]. In a configuration with two voters, `survivor` is
+    /// a quorum by itself if the other voter is gone. Use this only if the external tie-breaker (the oracle) allows
+    /// `survivor` to continue alone.
     ///
     /// Source: `QuorumOracleMaj.containsQuorum`.
     pub(crate) fn all_quorums_for_survivor(
@@ -229,7 +231,8 @@ fn has_two_voters(config: &QuorumConfig) -> bool {
     !config.is_hierarchical() && config.participants().count() == 2
 }
 
-/// Returns whether `survivor` is one of two voters, and the other one is gone.
+/// Returns whether `survivor` is the only voter left in a two-voter configuration. `is_gone` decides whether the other
+/// voter counts as lost.
 fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
     let mut voters = config.participants().map(|(sid, _)| sid);
     has_two_voters(config) && config.is_participant(survivor) && voters.all(|sid| sid == survivor || is_gone(sid))
@@ -268,8 +271,8 @@ mod tests {
         Arc::new(config)
     }
 
-    /// Found by the simulator: the server still required a quorum of a new configuration although the change had never
-    /// been logged.
+    /// Regression test for a bug found by the simulator. A server remembered a proposed configuration change, but had
+    /// never logged the change's transaction. The server kept requiring a quorum of the proposed configuration.
     #[test]
     fn a_change_that_is_not_in_the_log_is_forgotten() {
         let mut members = Members::dynamic(config(&[1, 2], 5), Some(config(&[1, 3], 9)));
@@ -291,8 +294,8 @@ mod tests {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);
         assert!(members.is_news(ConfigVersion(9), ConfigVersion(9)));
         assert!(!members.is_news(ConfigVersion(8), ConfigVersion(9)));
-        // Version 9 belongs to a change that may never have been committed, so an older committed configuration is
-        // accepted.
+        // Here the server's own configuration (version 9) may never have been committed. The server therefore adopts
+        // the older, committed version 8.
         let members = Members::dynamic(config(&[1, 2, 3], 0), Some(config(&[1, 4], 9)));
         assert!(members.is_news(ConfigVersion(8), ConfigVersion(9)));
     }

@@ -49,7 +49,7 @@ struct Observer {
     catch_up: Option<CatchUp>,
 }
 
-/// The parts of a follower's state that it needs in order to serve observers.
+/// The follower state needed to serve observers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerState<'a> {
     /// Committed transactions that are kept in memory.

@@ -122,8 +122,9 @@ pub struct Faults {
     /// Whether this server, as leader, may tell a learner to truncate its log back to a zxid that is not in that log.
     /// Java leaders do this.
     pub truncates_anywhere: bool,
-    /// Whether this server, as a learner, forgets a configuration change too early. It then forgets the change while
-    /// its transaction is still on disk, before the leader's snapshot has replaced the old data.
+    /// Whether this server, as a learner, forgets a proposed configuration change as soon as the leader reports an
+    /// older configuration. A correct learner keeps the change until the leader's snapshot has replaced the data on
+    /// disk, because the change's transaction is still in the log until then.
     pub forgets_changes: bool,
 }
 
@@ -267,8 +268,8 @@ impl Peer {
         }
     }
 
-    /// Returns the epoch of the leader that the other servers follow, if this server refuses to join that leader. This
-    /// server refuses if it has transactions from an epoch later than the leader's.
+    /// Detects an outdated leader. This server refuses to join a leader if its own log has transactions from a later
+    /// epoch than the leader's. Returns that leader's epoch, or `None` if this server is not refusing any leader.
     #[must_use]
     pub fn older_leader(&self) -> Option<Epoch> {
         self.election.older_leader()
@@ -371,8 +372,9 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change, forget that change before logging anything else. Once the
-        // log contains a zxid higher than the change's, the change would appear to be in the log again.
+        // The truncation may have removed a configuration change from the log. Forget that change now, before logging
+        // anything else. A missing change is detected by comparing its zxid with the log's last zxid, so later
+        // transactions would hide the removal.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -435,8 +437,8 @@ impl Peer {
         }
     }
 
-    /// Reports progress in receiving the leader's snapshot. This resets the leader's timeout, because the whole
-    /// transfer may take longer than `initLimit`.
+    /// Reports progress in receiving the leader's snapshot. This restarts the timeout after which this server gives up
+    /// on the leader, because the whole transfer may take longer than `initLimit`.
     pub fn leader_sends(&mut self, now: Millis) {
         if let Role::Learning(learner, _) = &mut self.role {
             learner.tree_comes(now);
@@ -480,7 +482,8 @@ impl Peer {
     /// durable.
     ///
     /// # Panics
-    /// If this server is not an established leader, or if the zxid is not the next one.
+    /// If this server is leading but not yet established, or if the zxid is not the next one. A server that is not
+    /// leading ignores the call.
     pub fn propose(&mut self, proposal: Proposal, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.propose(proposal, now, effects));
     }
@@ -548,9 +551,9 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // The disk may still hold a configuration change that is newer than the leader's configuration. Keep
-                // that change until the leader's snapshot has replaced the data on disk. The learner then reports the
-                // leader's configuration again.
+                // Ignore the leader's configuration for now if this server knows a newer change. That change may still
+                // be on disk, so it must be remembered until the leader's snapshot is installed. After the
+                // installation, the learner emits `ConfigProposed` with the leader's configuration again.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),

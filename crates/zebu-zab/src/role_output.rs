@@ -5,8 +5,8 @@ use alloc::sync::Arc;
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-/// The output of a role: either an I/O action for the caller of the `Peer`, or an event that the `Peer` handles itself.
-/// `E` is the type of the role's actions.
+/// An action or event that the leader or learner code returns to the `Peer`. The `Peer` passes I/O actions (of type
+/// `E`) on to its caller, and handles the other events itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RoleOutput<E> {
     /// An action for the driver.

@@ -45,8 +45,9 @@ pub(crate) struct Ballot {
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender's notification has a format version above 0. Servers that use such a format update the epoch
-    /// in their vote once the leader has finished its initial synchronization.
+    /// Whether the sender uses a newer notification format (version 1 or later). Such servers update the epoch in their
+    /// vote after the leader's initial synchronization, and older servers do not. Epochs in votes are therefore
+    /// comparable between established servers only if this flag is the same for both.
     pub(crate) is_versioned: bool,
 }
 

@@ -104,7 +104,7 @@ fn commit(root: &Path) -> String {
 }
 
 /// Returns the first line of a program's standard output or, if that is empty, of its standard error. Returns `unknown`
-/// if the program cannot be started or prints nothing.
+/// if the program cannot be started.
 fn output(program: &str, arguments: &[&str], folder: &Path) -> String {
     let Ok(output) = Command::new(program).args(arguments).current_dir(folder).output() else {
         return "unknown".to_owned();

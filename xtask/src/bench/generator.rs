@@ -294,7 +294,7 @@ struct Served {
     served_at_unix_us: u64,
 }
 
-/// A generator process waiting for a server to grant its first session.
+/// Measures a server's startup time, using a load generator process that keeps trying to open a session.
 #[derive(Debug)]
 pub struct StartWatch {
     child: Child,

@@ -219,7 +219,7 @@ pub fn spread(values: &[f64]) -> String {
     }
 }
 
-/// Formats a value with three significant digits, but never drops digits before the decimal point.
+/// Formats a value with two decimals below 10, one decimal below 100, and none from 100 on.
 fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -229,9 +229,9 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Chooses the server whose disk to fill: the first zebu server from index `target` on, or `target` if there is
-    /// none. Java servers are avoided: they retry a failed write and append it to the partly written data. After that,
-    /// they may never start again (they report "Unreasonable length" when reading their transaction log).
+    /// Chooses the target of a full-disk fault: the first zebu server from index `target` on, or else `target` itself.
+    /// Java servers are avoided because they may never start again. After a partial write they append the same data
+    /// again, which corrupts the transaction log ("Unreasonable length").
     fn with_full_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
@@ -392,7 +392,7 @@ impl Faults {
                 return Err(error);
             }
         }
-        // All servers are serving clients again, so from now on an exit cannot be blamed on an earlier full disk.
+        // All servers have recovered. From now on, a server that exits is a failure even if its disk was full earlier.
         self.full.clear();
         self.figures.recoveries.push(begin.elapsed());
         self.log(&format!(
@@ -404,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts any server whose full disk made it exit only after the faults had already been undone. Returns whether
-    /// any server was restarted.
+    /// Restarts servers that exited because of a full disk. Such a server may exit late, after the disk has been freed
+    /// and the other stopped servers have been restarted. Returns whether any server was restarted.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

@@ -66,7 +66,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     };
     faults.kill_all()?;
     if passed && !options.keep {
-        // Drop the servers before deleting the folder, because that unmounts their disks from it.
+        // The servers' disks are mounted inside the folder. Dropping `faults` unmounts them, so do that first.
         drop(faults);
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         return Ok(true);

@@ -15,7 +15,7 @@ use std::path::Path;
 
 use super::wire;
 
-/// How far a snapshot's tree and its digest have each progressed, as the zxid of the last transaction included.
+/// The last zxid in a snapshot's tree, and the last zxid covered by its digest. The two can differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Snapshot {
     /// The last transaction in the tree. This is the root's `pzxid`, because every transaction in a
@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Returns how many spurious digest mismatches a snapshot causes. `name` is the zxid in its file name, `txns` is
-    /// the number of transactions in its tree, and `digest` is the last zxid covered by its digest.
+    /// Writes a snapshot and returns how many false digest mismatches Java would report for it. The file is named after
+    /// zxid `name`. Its tree has transactions 1 to `txns`, and its digest claims to be for zxid `digest`.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

@@ -19,12 +19,12 @@ const AGREE_WITHIN: Duration = Duration::from_secs(20);
 const WAKE_AFTER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
-/// What the server under test has acknowledged to other servers. It must remember all of this after any crash.
+/// The epochs and transactions that the server under test has acknowledged. They must survive any crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
     /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
     pub(super) accepted: u32,
-    /// The server's `currentEpoch`: it claims to have all transactions of that epoch's leader.
+    /// The server's `currentEpoch`: the latest epoch whose leader it has finished synchronizing with.
     pub(super) current: u32,
     /// The zxid up to which the member claims to have every transaction.
     pub(super) last: i64,
@@ -35,8 +35,8 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Sequences of uncommitted transactions that may be in the log of the server under test, but in no other log. Each
-    /// is paired with the number of committed transactions that precede it.
+    /// Uncommitted transactions that only the server under test may have logged. Each entry holds the number of
+    /// committed transactions in the log, and the zxids of the uncommitted ones that follow.
     tails: Vec<(usize, Vec<i64>)>,
     /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
@@ -59,7 +59,7 @@ pub(super) struct Counters {
     pub(super) overlooks_commits: bool,
 }
 
-/// What happens to the server under test between one start and the next stop. The events occur in field order.
+/// The script for one run of the server under test, from start to stop. The fields list the events in order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
     /// Number of transactions committed while the member was down. They are spread over two epochs.
@@ -118,7 +118,7 @@ impl Knowledge {
     /// Checks that a restarted member still reports everything it has acknowledged.
     ///
     /// # Errors
-    /// If the member has lost acknowledged data, or could win an election with a history that it does not have.
+    /// If the member has lost acknowledged data, or claims transactions that it lacks and could wrongly be elected.
     fn judge(&self, claim: &Claim) -> Result<Place> {
         let Promise {
             accepted,
@@ -189,7 +189,7 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // The simulated follower reported no accepted epoch, so the server chose its own accepted epoch plus 1.
+            // A leader's new epoch is the highest accepted epoch plus 1, and the simulated follower reported 0.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -249,7 +249,7 @@ impl Knowledge {
     /// Waits until the server has applied all transactions, then checks its digest mismatch count. If its tree differs
     /// from the leader's, the server counts one mismatch per transaction.
     ///
-    /// If `waker` is given, commits extra transactions over that connection until the member has caught up.
+    /// Some Java servers apply a commit only when the next one arrives. For these, `waker` sends extra commits.
     fn agree(
         &mut self,
         counters: Counters,
@@ -292,8 +292,8 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Adds the uncommitted transactions that `before` knows from earlier runs, because the server's log may still
-    /// contain them after a crash.
+    /// Copies the uncommitted transactions of earlier runs from `before`. A crash can happen before the server has
+    /// truncated them, so they may still be in its log.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }

@@ -24,7 +24,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects once the server listens for followers. `look` is called meanwhile and fails if the server exited.
+    /// Connects to the leader, retrying until its port is open. `look` must fail if the leader has exited.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {
@@ -45,7 +45,7 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Accepts the leader's new epoch, and claims to already have the leader's last transaction, taken from `vote`.
+    /// Accepts and returns the leader's new epoch. Claims to be up to date by reporting the last zxid from `vote`.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);
@@ -58,8 +58,8 @@ impl Follower {
         Ok(epoch)
     }
 
-    /// Completes the synchronization. The leader sends no transactions, because this follower has claimed to have them
-    /// all. Then waits until the leader is ready to serve clients.
+    /// Completes the synchronization and waits until the leader is ready to serve clients. No transactions are
+    /// expected, because this follower has claimed to have them all.
     pub(super) fn synchronize(&mut self) -> Result<()> {
         self.expect(wire::DIFF)?;
         let begin = self.expect(wire::NEWLEADER)?.zxid;

@@ -47,7 +47,7 @@ pub(super) struct Txn {
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     txns: Vec<Arc<Txn>>,
-    /// Sum of the digests of all nodes except the root.
+    /// Sum of the digests of all nodes that the transactions have created.
     nodes_digest: u64,
 }
 
@@ -139,8 +139,8 @@ fn open_acl(bytes: &mut Vec<u8>) {
     wire::buffer(bytes, b"anyone");
 }
 
-/// Returns the sum of the digests of the root and `/zookeeper`. `creates` is the number of transactions applied so far,
-/// and `last` is the zxid of the last one.
+/// Returns the sum of the digests of the root and `/zookeeper`. The root's digest depends on its children: `creates` is
+/// how many have been created, and `last` is the zxid that created the newest one.
 fn digest_of_built_in(creates: i32, last: i64) -> u64 {
     let digest = |path| Node::built_in(path, creates, last).digest();
     digest("").wrapping_add(digest("/zookeeper"))

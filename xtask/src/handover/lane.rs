@@ -41,23 +41,23 @@ struct Case<'a> {
     product: Product,
     crash: &'a Crash,
     knowledge: Knowledge,
-    /// How each Java release fares on the crash's data directory. Computed only once a fault has occurred.
+    /// Results of starting each Java release on the same files. Computed on demand, after a server has failed.
     java: Option<JavaAlone>,
 }
 
 /// Results of starting each Java release on a data directory left by a Java server.
 pub(super) struct JavaAlone {
-    /// Whether at least one release starts on the directory and passes all checks.
+    /// Whether at least one Java release started successfully and passed all checks.
     copes: bool,
-    /// The kinds of faults seen in the releases that failed.
+    /// The kinds of failure that the Java releases showed, such as `LOST` or `refused`.
     faults: BTreeSet<String>,
 }
 
 impl JavaAlone {
-    /// Returns whether a fault is excused because Java ZooKeeper also fails on the same directory.
+    /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// A refusal to start is excused only if all Java releases fail and at least one fails for a reason other than
-    /// refusing. Any other fault is excused if a Java release has the same kind of fault.
+    /// A refusal to start is ignored if all Java releases fail and at least one of them starts but then fails a check.
+    /// Any other failure is ignored if some Java release shows the same kind of failure.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -68,15 +68,15 @@ impl JavaAlone {
     }
 }
 
-/// Combined results of the checks for all simulated crashes of one traced server run.
+/// Totals for one traced server run, summed over all crashes simulated in it.
 #[derive(Default)]
 struct Verdict {
     tally: Tally,
-    /// Number of faults that also occur in Java ZooKeeper without zebu.
+    /// Number of failures that were ignored because Java ZooKeeper also fails on the same files.
     excused: usize,
-    /// Kinds of faults that have already been reported in full.
+    /// Failures already printed to the console, each identified by its kind and the sequence of servers.
     known: BTreeSet<String>,
-    /// Number of additional faults of a kind already reported. Their details appear only in the log.
+    /// Number of failures that repeat one already printed. Their details appear only in the log.
     alike: usize,
 }
 
@@ -157,7 +157,7 @@ impl<'a> Lane<'a> {
         Ok((crashes, knowledge))
     }
 
-    /// Starts the servers in `order` one after the other on the data directory left by the crash.
+    /// Starts and checks a sequence of servers (`order`), one at a time, on the data directory left by the crash.
     fn hand_on(&mut self, case: &mut Case<'_>, order: &[Product], verdict: &mut Verdict) {
         let mut knowledge = case.knowledge.clone();
         let mut image = case.crash.image.clone();
@@ -192,7 +192,7 @@ impl<'a> Lane<'a> {
         case.java.get_or_insert_with(find).excuses(error)
     }
 
-    /// Starts each Java release on its own copy of a directory, to find out which faults also occur without zebu.
+    /// Starts each Java release on its own copy of a data directory, to see how Java ZooKeeper itself fails there.
     pub(super) fn java_alone(&mut self, lines: &[&str], image: &Image, knowledge: &Knowledge) -> JavaAlone {
         let mut alone = JavaAlone {
             copes: false,
@@ -209,7 +209,7 @@ impl<'a> Lane<'a> {
         alone
     }
 
-    /// Reports a fault. Returns whether this is the first time that this kind of fault is reported.
+    /// Reports a failure. Returns whether it is the first of its kind for this sequence of servers.
     fn report(
         &self,
         case: &Case<'_>,
@@ -264,7 +264,7 @@ impl<'a> Lane<'a> {
         ));
     }
 
-    /// Starts a server on a data directory and checks its state. Returns the directory that it leaves behind.
+    /// Starts a server on the files in `image`, checks its state and stops it. Returns the resulting files.
     fn live(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &mut Knowledge) -> Result<Image> {
         let home = self.home();
         image.write(&home.data())?;
@@ -293,7 +293,7 @@ impl<'a> Lane<'a> {
         outcome.and(ended)
     }
 
-    /// Runs a server once under `strace`, and returns all crashes that could have interrupted the run.
+    /// Runs a server once under `strace`. Returns every state in which a crash could have left its data directory.
     pub(super) fn record(
         &self,
         lines: &[&str],
@@ -347,7 +347,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns the address to query and the number of spurious digest mismatches to expect for the data in `home`.
+/// Returns the parameters for checking a server's tree. How many false mismatches to allow depends on its data.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,

@@ -145,8 +145,8 @@ impl Link {
         self.epoch
     }
 
-    /// Synchronizes the server with `history`. The server already has the first `common` transactions. If `has_more` is
-    /// set, they are followed in its log by transactions that are not in `history`.
+    /// Synchronizes the server with `history`. The server already has the first `common` transactions. `has_more` means
+    /// that the server's log also has extra transactions, which must be discarded.
     pub(super) fn synchronize(&mut self, history: &History, way: Way, common: usize, has_more: bool) -> Result<()> {
         let mut first = common;
         match way {

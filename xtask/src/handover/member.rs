@@ -271,8 +271,8 @@ impl Member<'_> {
         }
     }
 
-    /// Stops the member. A separate process is killed. A member in a shared JVM is shut down instead, so that the JVM
-    /// can be reused.
+    /// Stops the member. A member with its own process is killed. A member in a shared JVM is shut down instead, so
+    /// that the JVM can be reused.
     pub(super) fn end(self) -> Result<()> {
         match self.running {
             Running::Process(mut process) => process.kill(),
@@ -289,7 +289,7 @@ pub(super) struct Traced {
 }
 
 impl Traced {
-    /// Starts a server under `strace` on the data directory in `home`, which must already contain a `zoo.cfg`.
+    /// Starts a server under `strace`. The folder `home` must already contain `zoo.cfg` and the data directory.
     pub(super) fn start(context: &Context, product: Product, home: &Home) -> Result<Self> {
         let workspace = context.workspace();
         let mut command = match product {

@@ -1,11 +1,11 @@
 //! `cargo xtask handover`: checks that zebu and every Java release can start on a data directory that another server
 //! left behind in a crash.
 //!
-//! A member of an ensemble of three runs a [`scenarios::Scenario`] under `strace`. Replaying the recorded system calls
-//! creates the directory that a crash at each call would leave ([`record`], [`files`]). Zebu and the Java releases then
-//! start on each directory, one after the other, in every order. The other members are simulated ([`leader`],
-//! [`follower`], [`voters`]). They record which data the member has acknowledged, read its state after each start,
-//! synchronize it, and compare its tree by transaction digests ([`course`]). The possible failures are:
+//! One member of a three-server ensemble runs a [`scenarios::Scenario`] under `strace`. The trace is replayed to
+//! compute the files that a crash at each system call would leave ([`record`], [`files`]). Zebu and the Java releases
+//! then start on those files, one after the other, in every order. The other two members are simulated ([`leader`],
+//! [`follower`], [`voters`]). They track what the member has acknowledged. After each start, they check its state,
+//! synchronize it, and verify its tree by digests ([`course`]). The possible failures are:
 //!
 //! - `LOST`, `BROKEN PROMISE`: the member has lost acknowledged data;
 //! - `FALSE CLAIM`: the member claims to have the history of an epoch but does not, so it could win an election against
@@ -112,15 +112,15 @@ struct Plan {
 enum Then {
     /// All possible server sequences of the given length.
     Every(usize),
-    /// Zebu and one random server. Zebu starts first, unless zebu crashed; then a random Java release does.
+    /// Two servers: zebu, then a random server. After a zebu crash: a random Java release, then zebu.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),
 }
 
 impl Then {
-    /// Returns the sequences of servers to start after the `crashed` server has crashed. If that was a Java server,
-    /// sequences without zebu are omitted.
+    /// Returns the sequences of servers to try on the files left by `crashed`. After a Java crash, only sequences that
+    /// include zebu are generated.
     fn orders(&self, crashed: Product, random: &mut Random) -> Vec<Vec<Product>> {
         match self {
             Self::These(products) => vec![products.clone()],
@@ -216,8 +216,8 @@ fn run(context: &Context, options: &Options) -> Result<Tally> {
     carry_out(context, &plan)
 }
 
-/// Runs the handover tests as a step of `cargo xtask test`: checks a few crashes of every scenario, and starts two
-/// servers after each crash.
+/// Runs the handover tests as a step of `cargo xtask test`. Samples a few crash points in every scenario, and starts
+/// two servers in turn on the files left by each crash.
 ///
 /// # Errors
 /// If the harness itself fails.

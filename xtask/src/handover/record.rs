@@ -1,4 +1,4 @@
-//! Computes all crashes that could have interrupted a recorded run of a member.
+//! Replays a server's traced system calls to compute every state in which a crash could have left its files.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -13,9 +13,9 @@ use super::wire::{self, Packet};
 /// A crash: the data directory that it leaves behind, and what the member had acknowledged by then.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
-    /// Index of the system call that the crash prevented, counting only calls that change files.
+    /// Number of the system call at which the server crashes, counting only calls that change or sync its files.
     pub(super) call: usize,
-    /// Description of the system call that the crash prevented.
+    /// Description of the system call at which the server crashes, for reports.
     pub(super) what: String,
     pub(super) loss: Loss,
     pub(super) image: Image,
@@ -27,16 +27,16 @@ pub(super) struct Crash {
 pub(super) struct Before {
     pub(super) disk: Disk,
     pub(super) promise: Promise,
-    /// The last committed transaction that the member has.
+    /// Zxid of the last transaction that the member had acknowledged and that is also committed.
     pub(super) common: i64,
 }
 
-/// The connection between the member and the simulated server in the recorded run.
+/// Describes the traced server's connection to its simulated leader or follower, and what was agreed on it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leadership {
     /// The connection's remote port.
     pub(super) port: u16,
-    /// What the server under test has acknowledged by the end of the traced run.
+    /// The epochs and transactions that the server under test has acknowledged by the end of the traced run.
     pub(super) promise: Promise,
     /// The last transaction before the new epoch. By acknowledging `NEWLEADER`, a server confirms that it has all
     /// transactions up to this one.
@@ -59,12 +59,12 @@ struct Player<'a> {
     open: HashMap<i64, Open>,
     /// File descriptors for the connection to the simulated leader or follower.
     leader: BTreeSet<i64>,
-    /// Bytes sent so far of an incomplete packet to the simulated leader or follower.
+    /// The start of a packet that the server has only partly sent to the simulated leader or follower.
     sent: Vec<u8>,
 }
 
-/// Returns the possible crashes in a recorded run, one per distinct resulting directory. `output` is the `strace`
-/// output of a process with working directory `folder`; `end` is the data directory at the end of the run.
+/// Simulates a crash at each traced system call, and returns one `Crash` for each distinct set of files. `output` is
+/// the `strace` output, `folder` the server's working directory, and `end` its data directory after the run.
 pub(super) fn crashes(
     output: &str,
     folder: &Path,
@@ -102,8 +102,8 @@ pub(super) fn crashes(
         }
     };
     for call in trace::calls(output)? {
-        // All packets traced before this call have already been sent, so a crash at this call must not lose any data
-        // that those packets acknowledged.
+        // Simulate a crash just before `call`. Every packet earlier in the trace has been sent by then, so the data
+        // that those packets acknowledged must survive.
         let touched = player.touches(&call)?;
         if let Some(what) = &touched {
             number += 1;
@@ -254,8 +254,8 @@ impl Player<'_> {
         Ok(Some((open.inode, offset)))
     }
 
-    /// Returns the directory as it would be if this write were cut off halfway, at a sector boundary. Returns `None` if
-    /// the call cannot be interrupted in this way.
+    /// Simulates a torn write: returns the files as they would be if `call` stopped halfway, at a sector boundary.
+    /// Returns `None` if `call` is not a write to a data file, or if its first half crosses no sector boundary.
     fn half(&self, call: &Call) -> Result<Option<Image>> {
         const SECTOR_BYTES: usize = 512;
         let Some((file, offset)) = self.place(call)? else {

@@ -3,7 +3,7 @@
 use super::course::Stretch;
 use super::leader::Way;
 
-/// A server run in which crashes are simulated, together with the earlier runs that prepare its data directory.
+/// A test scenario: some preparatory runs of a server, then one traced run in which crashes are simulated.
 #[derive(Debug)]
 pub(super) struct Scenario {
     /// Name used on the command line.
@@ -12,7 +12,7 @@ pub(super) struct Scenario {
     pub(super) what: &'static str,
     /// Extra `zoo.cfg` lines for every server that uses the data directory.
     pub(super) lines: &'static [&'static str],
-    /// Earlier runs of the same server, without crashes.
+    /// The runs that prepare the data directory before the traced run. No crashes are simulated in them.
     pub(super) earlier: &'static [Stretch],
     pub(super) recorded: Stretch,
 }
@@ -37,7 +37,7 @@ const ALONE: Stretch = Stretch {
     ..SHORT
 };
 
-/// Settings that make snapshots as frequent as each server allows.
+/// Settings that make a server take snapshots as often as possible.
 const SNAPSHOTS: &[&str] = &["snapCount=4", "snapSizeLimitInKb=1"];
 
 pub(super) const SCENARIOS: &[Scenario] = &[

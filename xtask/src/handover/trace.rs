@@ -19,7 +19,7 @@ const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,trunc
 /// is the block of zeros that preallocates a new log file.
 const STRING_BYTES_MAX: usize = 1 << 20;
 
-/// Runs `command` under `strace`. The server, not `strace`, is the direct child of this program.
+/// Wraps `command` in `strace`. The server, not `strace`, will be the direct child of this program.
 pub(super) fn traced(command: &Command, output: &Path) -> Command {
     let mut traced = Command::new("strace");
     traced

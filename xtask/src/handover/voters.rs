@@ -32,9 +32,9 @@ const LEADING: i32 = 2;
 /// The candidate that the other two voters support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Candidate {
-    /// Server 1, which is already leading, with server 2 as its follower.
+    /// The voters report that server 1 leads and server 2 follows, so the member under test becomes a follower.
     Other,
-    /// The member under test, if it votes for itself.
+    /// The voters echo the vote of the member under test, so the member becomes the leader if it votes for itself.
     Member,
 }
 

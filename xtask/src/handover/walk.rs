@@ -33,7 +33,7 @@ const LINES: [&[&str]; 2] = [
 ];
 
 /// Starts randomly chosen servers on one data directory, one after the other, and crashes each. `seed` determines the
-/// choices. A start counts as a check only if zebu is starting or was the last server to crash.
+/// choices. A run counts toward the result only if the server is zebu, or if zebu's crash left the files.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -58,14 +58,14 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                     product.name(),
                     image.listing()
                 ));
-                // If this server changed nothing, any damage is still blamed on the server that crashed before it.
+                // Remember which server left the current files. A run that changed nothing does not count.
                 if image != found || knowledge.promise != promise {
                     crashed = Some(product);
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // Zebu is not involved: both this server and the one that crashed before it are Java. Ignore the failure
-            // and try other servers.
+            // A Java server failed on files that zebu did not leave, which says nothing about zebu. Try the next server
+            // on the same files.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)

@@ -2,14 +2,14 @@
 //!
 //! Several sessions write continuously. The server is killed or stopped at a random moment and restarted with its
 //! files. Then all data is read back, and the checker ([`zebu_testkit::check`]) verifies the histories of all clients.
-//! In addition to the rules for every run, a single server must satisfy these:
+//! Besides passing the checker, the standalone server must meet these requirements:
 //!
 //! - it accepts every returning client with an unexpired session, because it has all the data that the client has seen;
 //! - it replies to every request while it is running;
 //! - if it is stopped rather than killed, it replies to every request that it carries out.
 //!
-//! Each run also proves that the checker detects data loss: it removes acknowledged writes from one log, and flips a
-//! bit of an acknowledged write in another. If a round fails, its directory is kept and its seed is reported.
+//! Each run also tests that data loss would be noticed. It removes acknowledged writes from one log, and flips a bit in
+//! another; both must be detected. If a round fails, its directory is kept and its seed is reported.
 
 pub mod damage;
 pub mod faults;
@@ -210,7 +210,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
     }
 }
 
-/// A function that damages a server's log and returns a description of how the damage was detected.
+/// A self-test that damages a log, restarts the server, and returns the error that revealed the damage.
 type Plant = fn(Life) -> Result<String>;
 
 /// Verifies that the test would notice lost data, by damaging zebu's transaction log and expecting an error.

@@ -1,19 +1,19 @@
 //! Passes data directories from server to server: Java 3.8.0, zebu, and the newest Java 3.8 and 3.9 take turns on the
 //! same directory. Each server must find exactly the data that the previous one left.
 //!
-//! A chain is a series of servers that use one directory in turn, with the same storage settings. On each hop, a server
-//! opens the directory, and a client reads the whole tree ([`dump::live`]). Then [`load`] puts load on the server,
-//! which takes frequent snapshots. Finally, the server is stopped, or killed under load, and the directory is copied.
-//! At the end, the Java classes of both releases load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and
-//! Java's tools read every file. The checks are:
+//! A chain is a series of servers that use one directory in turn, with the same storage settings. Each server opens the
+//! directory, and a client reads the whole tree ([`dump::live`]). Clients then write ([`load`]) while the server takes
+//! frequent snapshots. Finally, the server is stopped, or killed under load, and the directory is copied. At the end,
+//! Java 3.8.0 and 3.9 each load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and Java's tools read every
+//! file. The checks are:
 //!
 //! - both releases find the same state in each directory: nodes with data, ACL and all fields of the Stat, stored
 //!   fields that clients cannot see, sessions with timeouts, owners of ephemeral nodes, and the digest, both as stored
 //!   and as recomputed;
 //! - at startup, a server serves exactly the data in the directory; after a normal stop, the directory holds exactly
 //!   the data last served;
-//! - sessions can be renewed on every later server and still have their ephemeral nodes; ended sessions no longer
-//!   exist.
+//! - a session opened on one server can be resumed on the following servers, with all its ephemeral nodes; closed and
+//!   expired sessions do not reappear.
 
 pub(crate) mod dump;
 pub(crate) mod load;
@@ -155,7 +155,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
 }
 
-/// Runs a chain of servers on one data directory, and counts the checks.
+/// Runs the servers of `chain` in turn on one data directory. Returns how many comparisons passed and failed.
 fn judge(context: &Context, loader: &Loader, chain: &Chain) -> Tally {
     let outcome = tempfile::tempdir().context("no temporary folder").and_then(|dir| {
         let outcome = Journey::run(context, chain, dir.path()).and_then(|journey| journey.checks(context, loader));
@@ -195,7 +195,7 @@ struct Check {
     complaint: Option<String>,
 }
 
-/// What one server found in the data directory, and what it left there.
+/// The data that one server found at startup, and the files and sessions that it left for the next server.
 #[derive(Debug)]
 struct Hop {
     name: String,
@@ -215,7 +215,7 @@ struct Hop {
     over: Vec<i64>,
 }
 
-/// Results of all servers that have used one data directory.
+/// The data collected from each server that used one data directory, kept for the final comparisons.
 #[derive(Debug)]
 struct Journey {
     chain: Chain,
@@ -423,7 +423,7 @@ fn first_zxid(name: &str) -> u64 {
     u64::from_str_radix(number, 16).unwrap_or(0)
 }
 
-/// Returns an error message if the dump `left` lacks an open session or still contains one that has ended.
+/// Checks the sessions stored on disk (`left`). Reports one that is missing, has a wrong timeout, or has ended.
 fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
     let found = left.sessions()?;
     for (id, timeout_ms) in &hop.alive {

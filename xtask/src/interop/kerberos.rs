@@ -180,8 +180,8 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Gives the service a new key while the server is running. Clients with tickets for the old key can still
-    /// authenticate, because the keytab contains both keys.
+    /// Gives the service a new key while the server is running, and checks that a client with a new ticket can still
+    /// authenticate. The keytab then contains both the old and the new key.
     fn new_key(&self, address: SocketAddr) -> Result<()> {
         self.kdc.export(SERVICE, "server.keytab")?;
         self.zebu_client(address, "Client")

@@ -64,7 +64,7 @@ enum Method {
     Sasl,
 }
 
-/// Runs all rounds of tests with each client on each product, as a step of `cargo xtask test`.
+/// Tests every client against zebu and Java ZooKeeper, with valid and invalid credentials (`cargo xtask test`).
 ///
 /// # Errors
 /// When a program cannot be built, or a certificate cannot be created.
@@ -160,7 +160,7 @@ fn start(
     Ok((server, ports::loopback(secure)))
 }
 
-/// Runs all client programs for all sets of credentials at once, because they spend most of their time waiting.
+/// Tries each client program with each set of credentials. The attempts run in parallel, as they mostly wait.
 fn check_all(rounds: &[Round], programs: &[Program], server: &Server, secure: SocketAddr) -> Vec<(String, Result<()>)> {
     thread::scope(|scope| {
         let mut running = Vec::new();

@@ -1,5 +1,5 @@
-//! Checks that every server used by the suites starts, reports that it is serving clients, stops on request, and
-//! restarts with its data intact.
+//! Smoke test for zebu, Java 3.8.0 and Java 3.9: each must start, report that it is serving clients, stop on request,
+//! and start again on its existing data directory.
 
 use anyhow::{Result, ensure};
 
@@ -15,10 +15,10 @@ const PRODUCTS: [Product; 3] = [
     Product::Java(JavaVersion::Maven39),
 ];
 
-/// Runs the suite as a step of `cargo xtask test`. Each product is one check.
+/// Runs the smoke test as a step of `cargo xtask test`, with one result for zebu and one per Java release.
 ///
 /// # Errors
-/// When a temporary folder cannot be created.
+/// Never. Every error counts as a failed check.
 pub fn run(context: &Context) -> Result<Tally> {
     let mut tally = Tally::default();
     for product in PRODUCTS {

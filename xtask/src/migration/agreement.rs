@@ -30,8 +30,8 @@ const SHOWN: usize = 5;
 /// Node excluded from the comparison, because its data comes from each server's own configuration.
 const OWN: &str = "/zookeeper/config";
 
-/// Stops the clients, then checks that all servers have the same data, in memory and on disk, and that it matches the
-/// clients' records. The first `open` clients leave their sessions open. Returns the faults found.
+/// Stops the clients and checks that all servers have the same data, in memory and on disk. The data must also match
+/// the clients' records. `open` is the number of clients that keep their sessions. Returns any problems.
 ///
 /// # Errors
 /// When a member does not reply, or its data directory cannot be loaded.
@@ -79,7 +79,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Creates the mismatch tracker for a new ensemble. `masters` says whether followers may serve observers.
+    /// Starts tracking digest mismatches. Set `masters` if followers serve observers (`observerMasterPort`).
     pub(super) fn new(masters: bool) -> Self {
         Self {
             masters,
@@ -87,8 +87,8 @@ impl Digests {
         }
     }
 
-    /// Reads the members' mismatch counts and compares them with the previous ones. Call this after restarting members,
-    /// once all of them are serving clients again. Returns a fault for each count that increased unexpectedly.
+    /// Records how many digest mismatches each Java member reports, and returns an error message for each unexpected
+    /// increase. Call this after restarting members, once all of them are serving clients again.
     pub(super) fn settled(&mut self, ensemble: &Ensemble, leader: usize) -> Vec<String> {
         let is_java = |member: &Member| member.program() != Product::Zebu;
         let by_java = is_java(&ensemble.members()[leader]) || self.masters && ensemble.members().iter().any(is_java);
@@ -100,8 +100,8 @@ impl Digests {
         })
     }
 
-    /// Checks that no digest mismatch count has changed since the last call to [`Digests::settled`]. Call this only if
-    /// no member has been restarted since then. Returns the faults found.
+    /// Checks that no Java member has reported new digest mismatches since [`Digests::settled`]. Call this only if no
+    /// member has been restarted since then. Returns an error message for each member whose count has changed.
     pub(super) fn unchanged(&mut self, ensemble: &Ensemble) -> Vec<String> {
         let last = std::mem::take(&mut self.counts);
         self.look(ensemble, |member, count| last.get(&member.sid()) != Some(&count))

@@ -43,8 +43,8 @@ pub(super) struct Effect {
 }
 
 impl Span {
-    /// Returns how long clients were interrupted during this time span, and how many connections they lost. Only
-    /// clients whose index is below `clients` are counted.
+    /// Returns how long clients were interrupted during this time span, and how many connections they lost. Only the
+    /// clients numbered 1 to `clients` are counted.
     pub(super) fn effect(&self, records: &[Record], clients: usize) -> Effect {
         let mut written = Vec::new();
         let mut answered: BTreeMap<u32, Vec<u64>> = BTreeMap::new();

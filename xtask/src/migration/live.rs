@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The baseline is how long writes were interrupted when the leader of the all-Java ensemble was restarted. No other
-    // restart may interrupt writes for more than 500 ms longer than that.
+    // The first leader restart happens while all servers are Java, so its write downtime is the baseline. No other
+    // restart may exceed that baseline by more than 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -249,7 +249,7 @@ impl Case {
         Ok(faults)
     }
 
-    /// Kills each member in turn, the leader last. Returns the faults found by comparing digests.
+    /// Kills and restarts each member in turn, the leader last. Returns any unexpected digest mismatches.
     fn kill_all(&self, context: &Context, ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<Vec<String>> {
         let more = || progress.more(self.requests);
         let mut faults = Vec::new();
@@ -261,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Do not kill the leader if followers are being wiped. Such tests check snapshot transfer between zebu and
-            // Java, and a new leader would run the same program as the followers.
+            // Tests that wipe followers check snapshot transfers between zebu and Java, so the leader must stay. If a
+            // follower took over, the leader and the remaining follower would both be zebu or both be Java.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -3,11 +3,11 @@
 //! | Module | Purpose |
 //! |---|---|
 //! | [`matrix`] | mixed ensembles, with or without observers, whose members are killed in turn |
-//! | [`ways`] | every method by which a leader synchronizes a learner of the other kind |
+//! | [`ways`] | DIFF, SNAP and TRUNC synchronization between zebu and Java, in both directions |
 //! | [`live`] | migration from Java to zebu and back, one server at a time under load |
 //! | [`reconfiguration`] | servers that join, leave and change their role under load: `cargo xtask reconfig` |
 //! | [`protection`] | TLS and SASL between the members |
-//! | [`switching`] | a running ensemble changes to required SASL |
+//! | [`switching`] | enabling mandatory SASL on a running ensemble |
 //! | [`strangers`] | requests that no client library sends |
 //! | [`figures`] | the effect of each step on clients |
 //! | [`agreement`], [`logs`] | the state that all members must share at the end, and the errors allowed in their logs |
@@ -135,7 +135,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     run_cases(context, &cases)
 }
 
-/// The `mixed` step: sends requests that no client library would send to ensembles led by zebu or Java. Also tests zebu
+/// The `mixed` step: tests how ensembles led by zebu or Java handle malformed and unusual requests. Also tests zebu
 /// observers connected to Java followers, and vice versa.
 ///
 /// # Errors
@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // The `migration` step already kills the members of this ensemble, so they are not killed here.
+        // Zero rounds of kills, because the `migration` step already tests crashes with these three servers.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),
@@ -222,8 +222,8 @@ fn run_parts(context: &Context, parts: &[Part<'_>]) -> Tally {
     tallies.into_iter().fold(Tally::default(), Tally::plus)
 }
 
-/// Runs a test case in its own folder and counts it as one check, which passes if no faults are found. Keeps the folder
-/// if the check fails.
+/// Runs a test case in a temporary folder and returns one pass or one failure. The test case fails if `run` returns an
+/// error or any problem. The folder is then kept for inspection.
 fn run_case(context: &Context, name: &str, run: impl FnOnce(&Path) -> Result<Vec<String>>) -> Tally {
     let dir = match tempfile::tempdir() {
         Ok(dir) => dir,

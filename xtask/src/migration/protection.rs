@@ -108,7 +108,7 @@ pub(super) fn add_users(setup: &mut Setup, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Starts a KDC in which each member has its own principal, and adds the members' files and settings.
+/// Starts a KDC with one principal per member, writes each member's JAAS file, and enables Kerberos in `setup`.
 fn add_principals(setup: &mut Setup, places: &[Place], dir: &Path) -> Result<Kdc> {
     const KEYTAB: &str = "members.keytab";
     let folder = dir.join("kdc");

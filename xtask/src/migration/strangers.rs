@@ -26,7 +26,7 @@ const CREATE_SESSION: i32 = -10;
 const CLOSE_SESSION: i32 = -11;
 const UNKNOWN: i32 = 4711;
 
-/// Tests every member of an ensemble with requests that no client library sends. `leader` is the leader's program.
+/// Sends each member requests that no client library would send. `leader` says whether zebu or Java leads.
 ///
 /// # Errors
 /// When another client is affected, or a server carries out a request that it must reject.
@@ -38,8 +38,8 @@ pub(super) fn visit(ensemble: &Ensemble, leader: Product) -> Result<()> {
     write_by_left_connections(ensemble)
 }
 
-/// Sends invalid requests. Only the sender may lose its connection. If a request made a follower lose its connection to
-/// the leader, the follower's other clients would be disconnected too.
+/// Sends invalid requests and checks that other clients stay connected. A follower would disconnect all its clients if
+/// such a request broke its connection to the leader. The sender itself is allowed to be disconnected.
 fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     let path = [&[0, 0, 0, 2][..], b"/x", &[0xff; 4]].concat();
     let requests = [

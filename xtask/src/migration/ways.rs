@@ -21,7 +21,7 @@ use zebu_testkit::tree;
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const SESSION_MS: i32 = 20_000;
 const POLL: Duration = Duration::from_millis(5);
-/// Index of the member to be synchronized. The other two members run the same program as the leader.
+/// Index of the member to be synchronized. If it runs zebu, the other two run Java, and vice versa.
 const LEARNER: usize = 2;
 /// Payload of a write that only the learner logs and that is never committed.
 const NEVER: &str = "written-and-never-committed";
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Tests one synchronization method. The `happen` callback stops the learner and sets up a situation that calls for
-    /// this method. Writes are then sent through the members in `others`. Finally, the learner is restarted and must be
-    /// synchronized by the method given in `way`.
+    /// Checks that the leader synchronizes the learner with `way` (DIFF, SNAP or TRUNC). First, `happen` must stop the
+    /// learner and prepare the scenario. Then clients write through the members in `others`. Finally, the learner is
+    /// restarted, and its log must show the expected kind of synchronization.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -194,7 +194,7 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Creates nodes through each given member, and checks that the write that was never committed is not visible.
+    /// Creates nodes through each given member. Also checks that the uncommitted node `/never` does not exist.
     fn write(&mut self, members: &[usize]) -> Result<()> {
         const NODES: u32 = 30;
         for index in members {
@@ -259,7 +259,7 @@ fn holds(folder: &Path, wanted: &[u8]) -> Result<bool> {
     Ok(false)
 }
 
-/// Returns the synchronization methods named in a member's log after its first `from` bytes.
+/// Returns how a member was synchronized (DIFF, SNAP, TRUNC), according to its log from byte offset `from` on.
 fn ways_since(member: &Member, from: usize) -> Vec<Way> {
     let log = logs::since(member, from);
     let has = |words: &[&str]| log.lines().any(|line| words.iter().all(|word| line.contains(word)));

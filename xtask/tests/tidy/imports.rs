@@ -26,7 +26,7 @@ fn modules_of_the_server_do_not_import_each_other_in_a_circle() {
         }
     }
     assert!(imports["server"].contains("shared"), "the imports were not found");
-    // Repeatedly remove modules that cannot be in a cycle: they import no remaining module, or none imports them.
+    // Repeatedly remove modules that import nothing or that nothing imports. Any that remain indicate a cycle.
     while let Some((outside, _)) = imports.iter().find(|(module, used)| {
         !used.iter().any(|other| imports.contains_key(other)) || !imports.values().any(|used| used.contains(*module))
     }) {

@@ -1,12 +1,12 @@
 //! Checks the workspace itself. The checks need only the Rust toolchain, not network access.
 //!
-//! - [`crates`]: allowed dependencies between crates, lint settings, and the map in `ARCHITECTURE.md`;
-//! - [`purity`]: the pure crates do not access files, sockets or clocks;
+//! - [`crates`]: allowed dependencies between crates, lint settings, and that `ARCHITECTURE.md` lists every crate;
+//! - [`purity`]: the crates meant to be free of I/O do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
 //! - [`imports`]: the server's modules have no import cycles;
 //! - [`text`]: text that must not appear in any project file.
 //!
-//! Each check returns a list of findings, each naming the offending file. The check passes if the list is empty.
+//! Each check returns a list of findings, each naming the offending file or crate. An empty list passes.
 
 #![allow(clippy::unwrap_used, reason = "a check that cannot read the workspace has failed")]
 

@@ -97,7 +97,7 @@ fn pure_crates_build_without_default_features_and_without_std_below_them() {
     expect_none(&findings);
 }
 
-/// A library that cargo compiled while building the pure crates.
+/// A library that cargo compiled: one of the I/O-free crates in `PURE`, or a dependency of one.
 struct Artifact {
     name: String,
     /// Path of the library's `lib.rs`.
@@ -125,7 +125,7 @@ fn compiled() -> Vec<Artifact> {
         .collect()
 }
 
-/// Parses a message from cargo. Returns `None` unless it reports a library that was compiled for the pure crates.
+/// Parses a JSON message from cargo. Returns `None` unless it reports a library built for the target platform.
 fn artifact(message: &Value, host: &str) -> Option<Artifact> {
     let text = |value: &Value| value.as_str().unwrap().to_owned();
     let list = |value: &Value| value.as_array().unwrap().iter().map(text).collect::<Vec<_>>();

@@ -16,9 +16,9 @@ impl Peer {
     /// the most recently proposed configuration ([`Members::has_unlogged`]). The call must come before
     /// [`Peer::settled`] or [`Peer::truncated`], which discard that proposal.
     ///
-    /// Only one proposed configuration is saved at a time, so the one being forgotten may have overwritten an earlier
-    /// change that is in the history. That earlier change may be committed, so this server must not lead without a
-    /// quorum in its configuration.
+    /// A server saves only one proposed configuration at a time. The proposal that is about to be discarded may
+    /// therefore have overwritten an earlier change that is still in the history. This call restores that earlier
+    /// change. It may be committed, so this server must not lead without a quorum of its voters.
     pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if config.version > self.config.members.committed().version {
             self.config_proposed(config, out);

@@ -43,7 +43,7 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server lets another candidate win an election if both have the same transaction history. This
+    /// Sets whether this server gives way in elections to any other candidate with the same transaction history. This
     /// is useful, for example, when this server's disk is nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
@@ -77,9 +77,10 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Gives up leadership if a server that voted for this one starts a new election, and this server has already
-    /// waited too long for a quorum. Otherwise, this server might wait until `initLimit` expires, which takes longer
-    /// than a new election (ZOOKEEPER-3109).
+    /// Gives up leadership early when a supporter starts a new election. A supporter is a server that voted for this
+    /// leader. This applies only if the leader has already waited too long for a quorum to report its epochs. Without
+    /// this rule, the leader might wait until `initLimit` expires, which takes longer than a new election
+    /// (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {

@@ -166,8 +166,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// A leader makes this server truncate a configuration change from its log, then fails while this server is logging
-/// later transactions.
+/// This server's log ends with a configuration change, which a new leader orders it to truncate. The leader then fails
+/// while this server is logging later transactions. The truncated change must stay forgotten.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -240,8 +240,9 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// The leader of epoch 9 failed after this server had saved that epoch, but before a quorum had. The next leader still
-/// announces epoch 8 until a quorum has joined it, and it may need this server for that quorum.
+/// This server saved epoch 9, but the leader of that epoch failed before a quorum had saved it. The next leader
+/// therefore reports epoch 8 in its votes until a quorum has joined. This server must join despite the lower epoch,
+/// because the leader may need it for that quorum.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     let own = OwnHistory {
@@ -256,9 +257,10 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// Only this server has accepted epoch 9, so the leader of epoch 8 rejects it. The leader resigns once it learns that
-/// this server has no newer transactions than the leader has. This server proposes no candidate in elections, because
-/// its disk is nearly full. It must nevertheless tell that leader its epoch and last zxid.
+/// The leader of epoch 8 rejects this server, which is the only one that has accepted epoch 9. The leader will resign,
+/// but first needs to learn that this server's history is not from a later epoch. That information travels in this
+/// server's vote for itself. A server that yields leadership, for example because its disk is nearly full, normally
+/// sends no such vote. It must make an exception for the leader that rejected it.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -292,8 +294,9 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// The leader's history ends with a proposal from the leader's own epoch. The learner logs that proposal only after
-/// saving the epoch, so its history is still incomplete when the epoch is saved.
+/// A server that has lost its data must not be trusted merely because it has saved the leader's epoch. Here the leader
+/// sends a proposal from the new epoch during synchronization. The server logs that proposal only after saving the
+/// epoch, and must remain untrusted until the proposal is durable.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {

@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Returns the largest log file, excluding the oldest file and the two newest. The largest is chosen because a server
-/// that is killed early leaves a file with hardly any transactions. The newest file may have none at all.
+/// Picks a log file to damage: the largest one, excluding the oldest and the two newest. Smaller files may hold hardly
+/// any transactions, because servers are often killed just after starting. The newest may hold none.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());

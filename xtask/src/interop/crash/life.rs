@@ -27,7 +27,7 @@ use super::damage::{self, Expected};
 /// expire.
 const CLIENTS: [Habits; KEEPS + 3] = [BUSY, BUSY, BUSY, BUSY, BUSY, ENDS, ENDS, ENDS];
 const KEEPS: usize = 5;
-/// Settings for a client that keeps one session. Its timeout is far longer than a restart, so it never expires.
+/// Settings for a client that keeps one session. The session timeout is far longer than any server restart.
 const BUSY: Habits = Habits {
     session_ms: 30_000,
     lives_ms: 30_000,
@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Number of acknowledged writes that must follow the write to be damaged. The restarted server uses some zxids to
-/// create and close sessions, and this number must be larger. Otherwise, the server would catch up with the last zxid
-/// that its clients saw, and would accept those clients instead of rejecting them.
+/// The test damages a write that is followed by this many acknowledged writes. After losing them, the server must
+/// reject clients that have seen a later zxid. The restarted server uses up some zxids for opening and closing
+/// sessions, so with too few lost writes it would catch up and accept those clients.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -222,8 +222,8 @@ impl Life {
         };
         let stop_ms = self.random.below(20);
         let mut server = self.server.take().ok_or_else(|| anyhow!("no server runs"))?;
-        // The server must accept every client: the client's session has not expired, and the server has all data that
-        // the client has seen.
+        // Every client must be able to reconnect. No session has expired, and the server still has all the data that
+        // the clients have seen.
         self.load.connect(SERVER, server.address())?;
         let before = self.load.records().len();
         self.last_status = self.load.during(|_| {
@@ -260,7 +260,7 @@ impl Life {
         Ok(said)
     }
 
-    /// Like [`Life::fail`], but the disk fails before the server serves clients.
+    /// Tests a disk failure during startup. The arguments and checks are those of [`Life::fail`].
     pub(super) fn fail_at_start(
         &mut self,
         environment: &[(String, String)],
@@ -359,7 +359,7 @@ impl Life {
         self.check(Vec::new())
     }
 
-    /// Checks the clients' recorded operations. Fails if that finds a violation or `violations` is not empty.
+    /// Runs the checker on the clients' histories. Fails on any violation, including those passed in `violations`.
     fn check(&mut self, mut violations: Vec<Violation>) -> Result<()> {
         let report = self.load.judge();
         self.figures.acknowledged = report.writes;
@@ -415,8 +415,8 @@ impl Life {
         Ok(format!("{found:#}"))
     }
 
-    /// Flips a bit in an acknowledged write. The server must refuse to start and report the position. Returns its
-    /// message.
+    /// Flips a bit in the log record of an acknowledged write. The server must refuse to start, naming the file and the
+    /// byte offset. Returns the server's error message.
     pub(super) fn flip_bit(mut self) -> Result<String> {
         let place = self.last_acknowledged()?;
         place.flip()?;
@@ -471,7 +471,7 @@ impl Life {
     /// Keeps the directory with the clients' histories for inspection. Returns its path.
     pub(super) fn keep(self) -> PathBuf {
         drop(self.server);
-        // Ignore errors, because the directory is useful even without the histories.
+        // Ignore errors while saving the clients' histories: the server's files are still worth keeping.
         let _ = history::write(self.dir.path(), self.load.records());
         self.dir.keep()
     }

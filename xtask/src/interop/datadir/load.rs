@@ -62,7 +62,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Reconnects the sessions opened before this server started. Each must still have all its ephemeral nodes.
+    /// Resumes the sessions that earlier servers left open. Each must still have all its ephemeral nodes.
     pub(super) fn come_back(&mut self, address: SocketAddr) -> Result<()> {
         for kept in &self.kept {
             let session = Session::renew(address, kept.ticket, 0)?;

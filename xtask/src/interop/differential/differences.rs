@@ -205,7 +205,7 @@ impl Entry {
     }
 }
 
-/// Returns whether `text` matches `pattern`, in which `*` stands for any string.
+/// Returns whether `text` matches `pattern`, in which `*` matches any string.
 fn matches(pattern: &str, text: &str) -> bool {
     let Some((start, rest)) = pattern.split_once('*') else {
         return pattern == text;

@@ -135,8 +135,8 @@ impl Names {
         let keys: Vec<&str> = reply
             .lines()
             .filter_map(|line| line.split('\t').next())
-            // Skip keys that contain the name of a top-level node or of a server, because the list of Java's keys omits
-            // them.
+            // Skip per-namespace and per-learner metrics. Their names depend on the data and on the ensemble, so the
+            // reference list omits them.
             .filter(|key| !key.ends_with("_per_namespace") && !key.contains("_learner_handler_qp_"))
             .collect();
         let expected = in_role(&self.mntr, role);

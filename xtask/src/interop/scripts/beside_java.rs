@@ -49,7 +49,7 @@ const CALLS: &[Call] = &[
 ];
 
 /// Configurations in which `zkServer.sh status` must find the client port. Each entry holds extra `zoo.cfg` lines, the
-/// contents of the dynamic configuration file, and `myid`. `DIR` stands for the directory of these files.
+/// contents of the dynamic configuration file, and `myid`. `DIR` is replaced with the directory of these files.
 const PLACES: &[(&str, &str, &str)] = &[
     ("server.1=localhost:1:2;PORT", "", "1"),
     ("server.1=localhost:1:2:participant;[::1]:PORT", "", "1"),
@@ -150,7 +150,7 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
         };
         // Java 3.8 prints no zxid.
         let out = out.replace(" zxid: -1\n", "\n");
-        // Remove some connection events. Java's zkCli prints them from another thread and may exit before it does.
+        // Ignore events that Java's zkCli prints unreliably, because it may exit before its event thread runs.
         let mut out = out.replace(&event("Closed"), "");
         if words_as_written.ends_with("nosuch") {
             out = out.replace(&event("SyncConnected"), "");

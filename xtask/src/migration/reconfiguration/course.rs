@@ -360,7 +360,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's index in the list formed by the current members followed by `leavers`.
+    /// Returns the leader's index. The remaining members are numbered first, then the servers in `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)

@@ -67,12 +67,12 @@ enum What {
     ControlCrashes,
 }
 
-/// A test case: an ensemble, and whether its members are killed.
+/// A test case: which servers run zebu or Java, and whether to inject crashes.
 #[derive(Clone, Debug)]
 struct Case {
     /// Programs of the members.
     programs: [Product; MEMBERS],
-    /// Whether a member is killed during every change.
+    /// Whether to kill and restart a random server during each reconfiguration.
     crashes: bool,
 }
 
@@ -164,7 +164,7 @@ impl Case {
         )
     }
 
-    /// Runs this test case and returns the faults found.
+    /// Runs this test case. Returns a description of each problem found.
     ///
     /// # Errors
     /// When the ensemble does not start serving clients, a change is not carried out, or clients make no progress.
@@ -178,7 +178,7 @@ impl Case {
     }
 }
 
-/// Returns the members' configuration: the same as in [`super::matrix`], plus a user allowed to change the server list.
+/// Returns the server settings: those of [`super::matrix`], plus a superuser that may reconfigure the ensemble.
 fn setup() -> Setup {
     let mut setup = super::matrix::setup(false);
     setup.founders = Some(FOUNDERS);
