@@ -10,9 +10,9 @@ use zebu_node::{
     ClientRequests, Close, ConnId, Host, LogBatch, Node, NodeRole, Now, Outputs as _, PendingConnect, Punctuality,
     RestoreStep, Stopped,
 };
-use zebu_proto::quorum::{Notification, PeerEpoch, QuorumConfig, Round};
+use zebu_proto::quorum::{ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
-use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer, Vote};
+use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 
 use crate::early_clients::EarlyClients;
 use crate::fault::Fault;
@@ -335,11 +335,16 @@ impl<O: Outside> Member<O> {
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
-    pub fn notified(&mut self, out: &mut O, from: Sid, notification: &Notification<'_>) -> Result<(), Stopped> {
-        if let Some(config) = self.newer_config(out, from, notification.config) {
+    pub fn notified(
+        &mut self,
+        out: &mut O,
+        from: Sid,
+        message: &ElectionMessage<impl AsRef<[u8]>>,
+    ) -> Result<(), Stopped> {
+        if let Some(config) = self.newer_config(out, from, message.config.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.config_heard(config, now, effects))?;
         }
-        if let Some(change) = self.config_from(out, from, notification.change) {
+        if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
         }
         // Do not answer election notifications after one role has ended and before the next election has started. The
@@ -347,18 +352,8 @@ impl<O: Outside> Member<O> {
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }
-        let notification = zebu_zab::Notification {
-            state: notification.state,
-            vote: Vote {
-                leader: notification.leader,
-                zxid: notification.zxid,
-                peer_epoch: notification.peer_epoch.0,
-            },
-            round: notification.round.0,
-            version: notification.version,
-        };
         self.ask_peer(out, |peer, now, effects| {
-            peer.notified(from, &notification, now, effects);
+            peer.notified(from, &message.notification, now, effects);
         })
     }
 
@@ -391,13 +386,8 @@ impl<O: Outside> Member<O> {
         let change = members.is_changing().then(|| members.last_seen().to_string());
         out.notify(
             *to,
-            &Notification {
-                state: notification.state,
-                leader: notification.vote.leader,
-                zxid: notification.vote.zxid,
-                round: Round(notification.round),
-                peer_epoch: PeerEpoch(notification.vote.peer_epoch),
-                version: notification.version,
+            &ElectionMessage {
+                notification: *notification,
                 config: Some(&self.config_text),
                 change: change.as_deref().map(str::as_bytes),
             },

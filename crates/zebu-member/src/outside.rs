@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use zebu_node::{Host, ReconfigRefusal, Stopped};
-use zebu_proto::quorum::{ConfigTextError, LeaderMessage, LearnerMessage, Notification, QuorumConfig};
+use zebu_proto::quorum::{ConfigTextError, ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogRead, Members, Proposal, RecentHistory};
@@ -114,7 +114,7 @@ pub trait Outside {
     fn config_activated(&mut self, config: &Arc<QuorumConfig>, is_observer: bool);
 
     /// Sends a notification on the election port.
-    fn notify(&mut self, to: Sid, notification: &Notification<'_>);
+    fn notify(&mut self, to: Sid, message: &ElectionMessage<&[u8]>);
 
     /// Opens a port for learners. It stays open until [`Outside::end_links`].
     fn open_port(&mut self, port: LearnerPort);

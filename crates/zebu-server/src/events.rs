@@ -18,7 +18,7 @@ use crate::links::events::PeerEvent;
 const CLIENT_WORK_MAX: usize = 2048;
 /// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
-/// Assumed request size when estimating work from a byte count. Most requests are shorter.
+/// Large requests take longer to handle, so every block of this many bytes counts as one request.
 const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
@@ -63,7 +63,7 @@ impl NodeEvent {
     /// always take priority over client events.
     fn client_work(&self) -> Option<usize> {
         match self {
-            Self::Requests(requests) => Some(1 + requests.frames.len() / BYTES_PER_REQUEST),
+            Self::Requests(ClientRequests { frames, .. }) => Some(frames.len().max(frames.bytes() / BYTES_PER_REQUEST)),
             Self::Connect { .. } | Self::Disconnected(_) => Some(1),
             Self::Logged(_) | Self::Peer(_) | Self::Inspect(_) | Self::Restore(_) | Self::Stop => None,
         }
@@ -205,17 +205,20 @@ impl NodeQueue {
 mod tests {
     use std::sync::Arc;
 
+    use zebu_proto::client::{RequestFrame, RequestHeader};
+    use zebu_proto::jute::Write as _;
     use zebu_proto::{Millis, SessionId};
 
     use super::*;
 
-    fn requests(number: usize, bytes: usize) -> NodeEvent {
+    fn requests(number: usize, body_bytes: usize) -> NodeEvent {
+        let mut frame = Vec::new();
+        frame.buffer(Some(&vec![0; RequestHeader::BYTES + body_bytes]));
         NodeEvent::Requests(ClientRequests {
             conn: ConnId(number as u64),
             session: SessionId::NONE,
             ids: Arc::new([]),
-            frames: vec![0; bytes],
-            count: 1,
+            frames: RequestFrame::all(&frame).collect(),
             received: Millis(0),
         })
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
 use zebu_node::{After, Answered, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
-use zebu_proto::client::{LostWatchesPosition, RequestFrame};
+use zebu_proto::client::{LostWatchesPosition, RequestBatch, RequestFrame};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
 use crate::conn::ConnHandle;
@@ -85,9 +85,8 @@ struct Turn<'a> {
     is_touched: bool,
     ids: Arc<[Id]>,
     now: Millis,
-    /// Frames to submit to the node thread.
-    submitted: Vec<u8>,
-    submitted_count: usize,
+    /// Requests to submit to the node thread.
+    submitted: RequestBatch,
     received: u64,
     /// Whether the remaining requests must wait because too many requests are in flight server-wide.
     is_throttled: bool,
@@ -137,8 +136,7 @@ impl Requests {
             is_touched: false,
             ids: conn.ids(),
             now,
-            submitted: Vec::new(),
-            submitted_count: 0,
+            submitted: RequestBatch::default(),
             received: 0,
             is_throttled: false,
         };
@@ -180,13 +178,13 @@ impl Turn<'_> {
     /// is not reading replies. Returns `None` if it may continue handling requests.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
         let limits = &self.shared.limits;
-        let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted_count;
+        let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted.len();
         if !limits.may_answer(self.conn.outbox.len()) {
             self.submit();
             self.conn.is_choked.store(true, Ordering::Release);
             return Some(Flow::Wait);
         }
-        let is_throttled = limits.room(self.submitted_count) == 0;
+        let is_throttled = limits.room(self.submitted.len()) == 0;
         if !is_throttled && limits.may_submit(outstanding()) {
             return None;
         }
@@ -487,18 +485,16 @@ impl Turn<'_> {
                 break;
             }
             used += frame.whole.len();
-            self.submitted_count += 1;
+            self.submitted.push(&frame);
             self.state.node_lists_bytes += list_bytes;
             let next = self
                 .next(&bytes[used..])
-                .filter(|next| !proves_identity(next.op) && self.shared.limits.room(self.submitted_count) > 0);
+                .filter(|next| !proves_identity(next.op) && self.shared.limits.room(self.submitted.len()) > 0);
             let Some((next, cost)) = next.and_then(|next| Some((next, self.node_cost(&next)?))) else {
                 break;
             };
             (frame, list_bytes) = (next, cost);
         }
-        // Submit the collected requests even if the loop ended because a later request was too large.
-        self.submitted.extend_from_slice(&bytes[..used]);
         (used, flow)
     }
 
@@ -541,19 +537,16 @@ impl Turn<'_> {
             return;
         }
         let frames = std::mem::take(&mut self.submitted);
-        let count = std::mem::take(&mut self.submitted_count);
+        let count = frames.len();
         self.shared.stats.received.add(count as u64);
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
-        // Subtract each frame's four-byte length prefix. The node thread leaves the prefixes out when it releases these
-        // bytes, and the two counts must match.
-        self.shared.limits.submit(count, frames.len() - 4 * count);
+        self.shared.limits.submit(count, frames.bytes());
         self.shared.queue.push(NodeEvent::Requests(ClientRequests {
             conn: self.conn.id(),
             session: self.session,
             ids: self.ids.clone(),
             frames,
-            count,
             received: self.now,
         }));
     }

@@ -300,23 +300,14 @@ impl Snapshots {
             generation,
             asker,
         };
-        match captures.try_send(taken) {
-            Ok(()) => {
-                self.rolls.add_snapshot(last);
-                if let Some(begun) = begun {
-                    let _ = begun.send(());
-                }
-                true
-            }
-            Err(error) => {
-                let (std::sync::mpsc::TrySendError::Full(taken) | std::sync::mpsc::TrySendError::Disconnected(taken)) =
-                    error;
-                // Discarding the new snapshot is cheap. The tree keeps old versions of the nodes that change during a
-                // snapshot, but no node has changed yet, so there is nothing to free.
-                drop(tree.end_capture(&taken.capture));
-                false
-            }
+        if captures.try_send(taken).is_err() {
+            return false;
         }
+        self.rolls.add_snapshot(last);
+        if let Some(begun) = begun {
+            let _ = begun.send(());
+        }
+        true
     }
 
     /// Waits for the snapshot thread to exit.
@@ -348,8 +339,9 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
         };
         match capture {
             Ok(mut taken) => {
-                let written = write_capture(shared, work, &taken);
-                if let Some(asker) = taken.asker.take() {
+                let asker = taken.asker.take();
+                let written = write_capture(shared, work, taken);
+                if let Some(asker) = asker {
                     // A failed on-demand snapshot need not stop the server: the log still holds every transaction the
                     // snapshot would have contained.
                     let written = written.map_err(|error| error.to_string());
@@ -372,22 +364,14 @@ fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
 
 /// Writes a point-in-time view of the tree to a snapshot file, then frees the old node versions that the tree kept for
 /// that view. Returns `None` if the snapshot was abandoned.
-fn write_capture(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotFile>, StoreError> {
+fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<SnapshotFile>, StoreError> {
     let _working = activity::during(Activity::WriteSnapshot);
     let writing = work.writing.lock();
     let started = Instant::now();
-    let Taken {
-        capture, generation, ..
-    } = taken;
-    let written = write(shared, work, taken);
+    let nodes = taken.capture.nodes();
+    let written = write(shared, work, &taken);
     drop(writing);
-    let leftovers = {
-        let mut replica = shared.replica.write();
-        (shared.replica.tree_generation() == *generation).then(|| replica.tree_mut().end_capture(capture))
-    };
-    // Drop the nodes saved for this snapshot only after the lock is released, because freeing a million of them takes a
-    // while.
-    drop(leftovers);
+    drop(taken);
     let Some(file) = written? else {
         tracing::info!("snapshot abandoned: the server is stopping or has another tree now");
         return Ok(None);
@@ -396,7 +380,7 @@ fn write_capture(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<S
     shared.stats.snapshot_ms.add(elapsed_ms, 1);
     tracing::info!(
         file = %file.path.display(),
-        nodes = capture.nodes(),
+        nodes,
         bytes = file.len,
         elapsed_ms,
         "snapshot written"
@@ -469,7 +453,7 @@ pub(crate) fn write_first(shared: &Shared) -> Result<(), StoreError> {
         generation,
         asker: None,
     };
-    write_capture(shared, &work, &taken).map(drop)
+    write_capture(shared, &work, taken).map(drop)
 }
 
 fn purge(shared: &Shared) {
@@ -558,7 +542,7 @@ mod tests {
             generation: 0,
             asker: None,
         };
-        write_capture(shared, &Work::default(), &taken).unwrap();
+        write_capture(shared, &Work::default(), taken).unwrap();
         assert_eq!(files(), before);
     }
 
@@ -580,7 +564,7 @@ mod tests {
                 asker: None,
             };
             let written = std::thread::scope(|scope| {
-                let writing = scope.spawn(|| write_capture(shared, &work, &taken));
+                let writing = scope.spawn(|| write_capture(shared, &work, taken));
                 // Wait until the snapshot thread is blocked waiting for its last transaction to be logged.
                 while work.changed.notify_all() == 0 {
                     assert!(!writing.is_finished(), "the log lacks a transaction of the snapshot");

@@ -252,7 +252,6 @@ fn snapshot(server: &mut Server) {
         ns += processor_ns() - start;
         all.extend_from_slice(&piece);
     }
-    drop(server.tree.end_capture(&capture));
     let megabytes = all.len() as f64 / 1e6;
     println!(
         "{:<44} {:>8.0} MB/s",

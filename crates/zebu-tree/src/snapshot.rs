@@ -9,8 +9,9 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::sync::atomic::{AtomicU32, Ordering};
+use core::ops::Range;
 
+use spin::mutex::SpinMutex;
 use zebu_proto::jute::Write;
 use zebu_proto::{AclList, SessionId, StatPersisted, Value, Zxid, snapshot};
 
@@ -20,10 +21,10 @@ use crate::node::Slot;
 
 /// A snapshot in progress: the tree's state at one zxid, read in chunks while the tree keeps changing.
 ///
-/// End it with [`Tree::end_capture`].
+/// Dropping this value ends the snapshot and frees the old versions of nodes that were saved for it. There can be
+/// millions of those, so drop a long-lived `Capture` on a thread that no client is waiting for.
 pub struct Capture {
-    number: u64,
-    progress: Arc<Progress>,
+    unread: SharedUnread,
     zxid: Zxid,
     digest: u64,
     sessions: Vec<(SessionId, i32)>,
@@ -31,32 +32,30 @@ pub struct Capture {
     nodes: usize,
 }
 
-/// Tracks how far a snapshot has got: the first node slot that has not been read yet. Only the thread reading the
-/// snapshot advances this position. It holds the tree's read lock while doing so, and therefore never races with a
-/// writer.
-#[derive(Default)]
-struct Progress {
-    next: AtomicU32,
-}
-
-/// The snapshots in progress, with the old versions of nodes that were saved for them.
-#[derive(Default)]
-pub(crate) struct Captures {
-    active: Vec<Active>,
-    last_number: u64,
-}
-
-struct Active {
-    number: u64,
-    progress: Arc<Progress>,
-    end: Slot,
+/// The part of a snapshot that has not been read yet.
+struct Unread {
+    /// The storage positions (slots) of the nodes that are still to be read.
+    slots: Range<Slot>,
     /// Old versions of the nodes that changed before the snapshot reached them, keyed by slot. `None` means that the
     /// slot held no node when the snapshot began.
     saved: BTreeMap<Slot, Option<Image>>,
 }
 
-/// The old versions of nodes that were saved for a snapshot that has now ended. Drop this value to free their memory.
-pub struct Leftovers(#[allow(dead_code, reason = "held to be dropped")] Option<BTreeMap<Slot, Option<Image>>>);
+/// The state that a [`Capture`] shares with its tree. Becomes `None` when the `Capture` is dropped.
+///
+/// A spin lock is enough, because the lock is almost never contended. Reading a snapshot takes `&Tree` and saving a
+/// node takes `&mut Tree`, so the two cannot overlap. Only a drop can compete with a write, and only for an instant.
+type SharedUnread = Arc<SpinMutex<Option<Unread>>>;
+
+/// The snapshots in progress. A snapshot that has ended stays in the list until the tree is next changed or captured.
+#[derive(Default)]
+pub(crate) struct Captures(Vec<SharedUnread>);
+
+impl Captures {
+    fn remove_ended(&mut self) {
+        self.0.retain(|unread| unread.lock().is_some());
+    }
+}
 
 /// A node as it was when the capture began.
 struct Image {
@@ -69,19 +68,14 @@ struct Image {
 impl Tree {
     /// Starts a snapshot of the current state. Copies the sessions and ACLs, but no nodes.
     pub fn begin_capture(&mut self) -> Capture {
-        self.captures.last_number += 1;
-        let number = self.captures.last_number;
-        let progress = Arc::new(Progress::default());
-        let end = self.nodes.end();
-        self.captures.active.push(Active {
-            number,
-            progress: progress.clone(),
-            end,
+        let unread = Arc::new(SpinMutex::new(Some(Unread {
+            slots: 0..self.nodes.end(),
             saved: BTreeMap::new(),
-        });
+        })));
+        self.captures.remove_ended();
+        self.captures.0.push(unread.clone());
         Capture {
-            number,
-            progress,
+            unread,
             zxid: self.last_zxid,
             digest: self.digest(),
             sessions: self.sessions().collect(),
@@ -94,18 +88,17 @@ impl Tree {
     /// the last node. Returns whether the snapshot is complete.
     ///
     /// # Panics
-    /// If the capture has ended.
+    /// If `capture` was taken from another tree.
     pub fn read_capture(&self, capture: &Capture, out: &mut Vec<u8>, bytes_wanted: usize) -> bool {
-        let active = self
-            .captures
-            .active
-            .iter()
-            .find(|active| active.number == capture.number);
-        let active = active.expect("the capture is active");
-        let mut next = capture.progress.next.load(Ordering::Relaxed);
+        let is_of_this_tree = self.captures.0.iter().any(|own| Arc::ptr_eq(own, &capture.unread));
+        assert!(is_of_this_tree, "the capture was taken from another tree");
+        let mut unread = capture.unread.lock();
+        let Unread { slots, saved } = unread.as_mut().expect("a capture ends only when it is dropped");
         let mut path = Vec::new();
-        while next < active.end && out.len() < bytes_wanted {
-            match active.saved.get(&next) {
+        while out.len() < bytes_wanted
+            && let Some(next) = slots.next()
+        {
+            match saved.get(&next) {
                 Some(None) => {}
                 Some(Some(image)) => {
                     snapshot::encode_node(out, &image.path, &image.data, image.acl_key, &image.stat);
@@ -120,31 +113,17 @@ impl Tree {
                 }
                 None => {}
             }
-            next += 1;
         }
-        capture.progress.next.store(next, Ordering::Relaxed);
-        let is_done = next >= active.end;
+        let is_done = Range::is_empty(slots);
         if is_done {
             out.string(snapshot::END_MARK);
         }
         is_done
     }
 
-    /// Ends a snapshot, even if it is incomplete, and returns the old versions of nodes that were saved for it. Freeing
-    /// them takes time, so release the tree lock before dropping them.
-    #[must_use = "a statement drops it while the tree is still held"]
-    pub fn end_capture(&mut self, capture: &Capture) -> Leftovers {
-        let place = self
-            .captures
-            .active
-            .iter()
-            .position(|active| active.number == capture.number);
-        Leftovers(place.map(|place| self.captures.active.swap_remove(place).saved))
-    }
-
-    /// Returns the number of active captures.
+    /// Returns the number of snapshots in progress.
     pub fn capture_count(&self) -> usize {
-        self.captures.active.len()
+        self.captures.0.iter().filter(|unread| unread.lock().is_some()).count()
     }
 
     /// Saves a copy of the node in `slot` for each snapshot in progress that has not reached it yet. Must be called
@@ -159,13 +138,18 @@ impl Tree {
     }
 
     fn save(&mut self, slot: Slot, image: impl Fn(&Self) -> Option<Image>) {
-        for at in 0..self.captures.active.len() {
-            let active = &self.captures.active[at];
-            let is_unread = slot < active.end && slot >= active.progress.next.load(Ordering::Relaxed);
-            if is_unread && !active.saved.contains_key(&slot) {
-                let image = image(self);
-                self.captures.active[at].saved.insert(slot, image);
+        let mut has_ended = false;
+        for unread in &self.captures.0 {
+            match &mut *unread.lock() {
+                Some(Unread { slots, saved }) if slots.contains(&slot) => {
+                    saved.entry(slot).or_insert_with(|| image(self));
+                }
+                Some(_) => {}
+                None => has_ended = true,
             }
+        }
+        if has_ended {
+            self.captures.remove_ended();
         }
     }
 
@@ -177,6 +161,14 @@ impl Tree {
             acl_key: AclTable::snapshot_key(body.acl),
             stat: body.stat,
         }
+    }
+}
+
+impl Drop for Capture {
+    fn drop(&mut self) {
+        // Release the lock before freeing the saved nodes, so that a concurrent write does not wait for that.
+        let unread = self.unread.lock().take();
+        drop(unread);
     }
 }
 

@@ -8,29 +8,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use zebu_proto::quorum::PeerState;
+use zebu_proto::quorum::{NO_PROPOSAL, Notification, PeerState, Vote};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use crate::history::NO_HISTORY;
 use crate::members::Members;
-use crate::vote::{Ballot, NO_PROPOSAL, Vote};
-
-/// A message on the election port. The driver attaches the committed configuration when it sends the message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Notification {
-    /// The sender's role.
-    pub state: PeerState,
-    /// The leader that the sender proposes, or the leader that it chose in the last election.
-    pub vote: Vote,
-    /// The election round of that vote.
-    pub round: i64,
-    /// Version of the notification format that the sender uses. Servers that use version 0 do not update the epoch in
-    /// their votes.
-    pub version: i32,
-}
-
-/// Format version of the notifications that zebu sends.
-const VERSION: i32 = 2;
+use crate::vote::Ballot;
 
 /// Maximum interval between notifications from a server that is waiting for others to elect a leader: an observer, or a
 /// voter that may have lost data.
@@ -739,7 +722,7 @@ impl Election {
             state: PeerState::Looking,
             vote: looking.proposal,
             round: self.round,
-            version: VERSION,
+            version: Notification::VERSION,
         };
         out.push(Outgoing { to, notification });
     }
@@ -749,7 +732,7 @@ impl Election {
             state: self.state,
             vote: ballot.vote,
             round: ballot.round,
-            version: VERSION,
+            version: Notification::VERSION,
         };
         out.push(Outgoing { to, notification });
     }

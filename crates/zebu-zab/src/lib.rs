@@ -28,7 +28,7 @@ mod role_output;
 mod vote;
 
 pub use catch_up::{LogRead, SyncLimits};
-pub use election::{ElectionTimes, Notification, Outgoing};
+pub use election::{ElectionTimes, Outgoing};
 pub use history::{LogPart, Proposal, RecentHistory, follows};
 pub use leader::{Leader, LeaderEffect, LearnerId, OwnHistory, RETIRED, SyncId, Times};
 pub use learner::{LEADER_LOST, Learner, LearnerEffect};
@@ -37,4 +37,3 @@ pub use observer_master::ObserverMaster;
 #[cfg(feature = "faults")]
 pub use peer::Faults;
 pub use peer::{Effect, Peer, PeerConfig};
-pub use vote::{NO_PROPOSAL, Vote};

@@ -11,11 +11,11 @@ use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use bytes::Bytes;
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage, PeerState, QuorumConfig};
+use zebu_proto::quorum::{LeaderMessage, LearnerMessage, Notification, PeerState, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use crate::catch_up::{LogRead, SyncLimits};
-use crate::election::{Decision, Election, ElectionTimes, Notification, Outgoing, Standing};
+use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
 use crate::history::{LogPart, Proposal, RecentHistory};
 use crate::leader::{Leader, LeaderEffect, LearnerId, OwnHistory, SyncId, Times};
 use crate::learner::{Identity, Learner, LearnerEffect};

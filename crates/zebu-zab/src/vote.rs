@@ -1,42 +1,6 @@
-//! Election votes. A vote names a candidate for leader, along with the epoch and zxid used to rank candidates.
+//! Votes received from other servers, and the rule that decides whether two of them agree.
 
-use core::cmp::Ordering;
-
-use zebu_proto::{Sid, Zxid};
-
-/// Placeholder for the leader, zxid and epoch fields in a notification whose sender proposes no leader.
-pub const NO_PROPOSAL: i64 = i64::MIN;
-
-/// A proposed leader.
-///
-/// Source: `org.apache.zookeeper.server.quorum.Vote`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Vote {
-    /// The proposed leader.
-    pub leader: Sid,
-    /// Last transaction in the proposed leader's log.
-    pub zxid: Zxid,
-    /// Epoch of the proposed leader's history (`currentEpoch`).
-    pub peer_epoch: i64,
-}
-
-impl Vote {
-    /// The vote sent by a server that proposes no leader.
-    pub const NONE: Self = Self {
-        leader: Sid(NO_PROPOSAL),
-        zxid: Zxid(NO_PROPOSAL),
-        peer_epoch: NO_PROPOSAL,
-    };
-
-    /// Compares two votes by epoch, then zxid, then server id. The greater vote wins.
-    ///
-    /// Source: `FastLeaderElection.totalOrderPredicate`.
-    #[must_use]
-    pub fn order(&self, other: &Self) -> Ordering {
-        let key = |vote: &Self| (vote.peer_epoch, vote.zxid, vote.leader);
-        key(self).cmp(&key(other))
-    }
-}
+use zebu_proto::quorum::Vote;
 
 /// A vote received from a server, together with the sender's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,6 +33,8 @@ impl Ballot {
 
 #[cfg(test)]
 mod tests {
+    use zebu_proto::{Sid, Zxid};
+
     use super::*;
 
     const fn vote(peer_epoch: i64, zxid: i64, leader: i64) -> Vote {
@@ -87,22 +53,6 @@ mod tests {
             is_leading: false,
             is_versioned,
         }
-    }
-
-    #[test]
-    fn epoch_counts_before_zxid_before_sid() {
-        let ordered = [
-            Vote::NONE,
-            vote(0, 9, 9),
-            vote(1, 1, 9),
-            vote(1, 2, 1),
-            vote(1, 2, 2),
-            vote(2, 0, 0),
-        ];
-        for pair in ordered.windows(2) {
-            assert_eq!(pair[0].order(&pair[1]), Ordering::Less);
-        }
-        assert_eq!(vote(1, 2, 3).order(&vote(1, 2, 3)), Ordering::Equal);
     }
 
     #[test]

@@ -125,7 +125,6 @@ impl DataDir {
             })
         };
         written().expect("a disk without faults");
-        drop(tree.end_capture(&capture));
     }
 }
 

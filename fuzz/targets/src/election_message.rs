@@ -1,7 +1,7 @@
 //! Fuzz target for messages received on the election port.
 
 use zebu_proto::quorum::{
-    ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, Notification, QuorumConfig, election_frame,
+    ConnectionVersion, ElectionMessage, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, QuorumConfig, election_frame,
 };
 
 /// Decodes the bytes in three ways: as all data of a connection, as frames, and as the payload of one frame.
@@ -46,7 +46,7 @@ fn check_frames(mut bytes: &[u8]) {
 }
 
 fn check_notification(payload: &[u8]) {
-    let Ok(message) = Notification::decode(payload) else {
+    let Ok(message) = ElectionMessage::decode(payload) else {
         return;
     };
     assert!(payload.len() >= 28);
@@ -60,7 +60,8 @@ fn check_notification(payload: &[u8]) {
     } else {
         let mut again = Vec::new();
         message.encode(&mut again);
-        let expected = Notification { version: 0, ..message };
-        assert_eq!(Notification::decode(&again), Ok(expected));
+        let mut expected = message;
+        expected.notification.version = 0;
+        assert_eq!(ElectionMessage::decode(&again), Ok(expected));
     }
 }

@@ -2,10 +2,9 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_proto::client::{MultiHeader, MultiOp, ReplyHeader, Request, RequestFrame};
+use zebu_proto::client::{MultiHeader, MultiOp, ReplyHeader, Request, RequestBatch, RequestFrame};
 use zebu_proto::jute::Write;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnRecord};
 use zebu_proto::{Epoch, ErrorCode, Id, Millis, OpCode, SessionId, Stat, ValueRef, Xid, Zxid};
@@ -30,23 +29,20 @@ pub struct ClientRequests {
     pub session: SessionId,
     /// The identities that the client was authenticated as when the requests arrived.
     pub ids: Arc<[Id]>,
-    /// Complete length-prefixed frames.
-    pub frames: Vec<u8>,
-    /// Number of frames.
-    pub count: usize,
+    /// The requests.
+    pub frames: RequestBatch,
     /// When the requests were read from the socket.
     pub received: Millis,
 }
 
 impl ClientRequests {
-    /// Wraps complete frames that have just arrived on `conn`.
-    pub fn new(conn: &impl Connection, frames: Vec<u8>, received: Millis) -> Self {
+    /// Collects the complete requests in `bytes`, which have just arrived on `conn`.
+    pub fn new(conn: &impl Connection, bytes: &[u8], received: Millis) -> Self {
         Self {
             conn: conn.id(),
             session: conn.session(),
             ids: conn.ids(),
-            count: RequestFrame::all(&frames).count(),
-            frames,
+            frames: RequestFrame::all(bytes).collect(),
             received,
         }
     }
@@ -177,15 +173,15 @@ impl<C: Connection> Node<C> {
             ids,
             frames,
             received,
-            ..
         } = requests;
-        let mut abandoned = Abandoned::default();
         let Some(key) = self.common.clients.key(*conn) else {
-            RequestFrame::all(frames).for_each(|frame| abandoned.add(frame.bytes()));
-            return abandoned;
+            return Abandoned {
+                requests: frames.len(),
+                bytes: frames.bytes(),
+            };
         };
         let is_bound = self.common.clients.is_bound(*session, *conn);
-        for frame in RequestFrame::all(frames) {
+        for frame in frames.iter() {
             let kind = if is_bound {
                 let requester = Requester {
                     key,
@@ -214,7 +210,7 @@ impl<C: Connection> Node<C> {
             self.common.clients.enqueue(key, queued);
         }
         self.common.clients.note_ready(key, self.common.history.applied);
-        abandoned
+        Abandoned::default()
     }
 
     /// Handles a request according to this server's role. Returns how the request will be answered.

@@ -286,7 +286,7 @@ impl Bench {
             frames.int(request.op.code());
             frames.extend_from_slice(&request.body);
         }
-        let requests = ClientRequests::new(conn, frames, self.now.mono);
+        let requests = ClientRequests::new(conn, &frames, self.now.mono);
         self.node.requests(&self.replica, &requests, self.now);
     }
 

@@ -229,7 +229,7 @@ impl<'a> Server<'a> {
             let mut frame = Vec::new();
             jute::Write::buffer(&mut frame, Some(payload));
             let now = self.now();
-            let requests = ClientRequests::new(conn, frame, MONO);
+            let requests = ClientRequests::new(conn, &frame, MONO);
             self.node.requests(&self.replica, &requests, now);
         }
     }

@@ -19,7 +19,9 @@ pub use event::{EventType, WatchedEvent};
 pub use lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 pub use multi::{MultiHeader, MultiOp, MultiRequest};
 pub use reply::ReplyHeader;
-pub use request::{AddWatchMode, CreateRequest, Request, RequestFrame, RequestHeader, SetWatches, WatcherType};
+pub use request::{
+    AddWatchMode, CreateRequest, Request, RequestBatch, RequestFrame, RequestHeader, SetWatches, WatcherType,
+};
 
 /// Default maximum size of a frame that a server reads, in bytes (`jute.maxbuffer`).
 pub const FRAME_BYTES_MAX: usize = 0xf_ffff;

@@ -105,6 +105,70 @@ impl<'a> RequestFrame<'a> {
     }
 }
 
+/// Consecutive requests, copied out of a read buffer so that they can be passed to another thread. The batch remembers
+/// each request's header and position, so the receiver does not have to parse the bytes again.
+#[derive(Clone, Debug, Default)]
+pub struct RequestBatch {
+    /// The frames, including their length prefixes.
+    wire: Vec<u8>,
+    /// The header of each frame, and the offset in `wire` at which the frame ends.
+    frames: Vec<(RequestHeader, usize)>,
+}
+
+impl RequestBatch {
+    /// Appends a copy of `frame`.
+    #[inline]
+    pub fn push(&mut self, frame: &RequestFrame<'_>) {
+        let RequestFrame { xid, op, whole, .. } = *frame;
+        self.wire.extend_from_slice(whole);
+        self.frames.push((RequestHeader { xid, op }, self.wire.len()));
+    }
+
+    /// Returns the number of requests.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.frames.len()
+    }
+
+    /// Returns whether the batch contains no requests.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.frames.is_empty()
+    }
+
+    /// Returns the total length of the requests in bytes, excluding their length prefixes.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.wire.len() - 4 * self.len()
+    }
+
+    /// Returns how many bytes of heap memory the batch occupies.
+    #[must_use]
+    pub const fn heap_bytes(&self) -> usize {
+        self.wire.capacity() + self.frames.capacity() * size_of::<(RequestHeader, usize)>()
+    }
+
+    /// Iterates over the requests in the order in which they were added.
+    #[inline]
+    pub fn iter(&self) -> impl Iterator<Item = RequestFrame<'_>> {
+        let mut start = 0;
+        self.frames.iter().map(move |&(RequestHeader { xid, op }, end)| {
+            let whole = &self.wire[start..end];
+            start = end;
+            let body = &whole[4 + RequestHeader::BYTES..];
+            RequestFrame { xid, op, body, whole }
+        })
+    }
+}
+
+impl<'a> FromIterator<RequestFrame<'a>> for RequestBatch {
+    fn from_iter<I: IntoIterator<Item = RequestFrame<'a>>>(frames: I) -> Self {
+        let mut batch = Self::default();
+        frames.into_iter().for_each(|frame| batch.push(&frame));
+        batch
+    }
+}
+
 /// The request record for create, create2, createContainer and createTTL.
 ///
 /// Source: `org.apache.zookeeper.proto.CreateRequest`, `CreateTTLRequest`.
@@ -435,6 +499,9 @@ mod tests {
     #[test]
     fn frames_are_cut_at_their_lengths() {
         let bytes = [frame(1, OpCode::GetData, b"one"), frame(2, OpCode::Ping, b"")].concat();
+        let batch: RequestBatch = RequestFrame::all(&bytes).collect();
+        assert!(batch.iter().eq(RequestFrame::all(&bytes)));
+        assert_eq!(batch.bytes(), batch.iter().map(|frame| frame.bytes()).sum());
         let found: Vec<_> = RequestFrame::all(&bytes)
             .map(|frame| (frame.xid.0, frame.client_op(), frame.body, frame.bytes()))
             .collect();

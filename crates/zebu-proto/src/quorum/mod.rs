@@ -30,7 +30,9 @@ pub use initial_message::{ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialM
 pub use leader_message::LeaderMessage;
 pub use learner_info::LearnerInfo;
 pub use learner_message::{LearnerMessage, SessionTouch};
-pub use notification::{ELECTION_FRAME_BYTES_MAX, Notification, PeerEpoch, PeerState, Round, election_frame};
+pub use notification::{
+    ELECTION_FRAME_BYTES_MAX, ElectionMessage, NO_PROPOSAL, Notification, PeerState, Vote, election_frame,
+};
 pub use packet::{AUTHINFO_BYTES_MAX, PacketType, QuorumPacket};
 pub use snapshot_stream::{SNAPSHOT_SIGNATURE, SnapshotPart, SnapshotStream};
 

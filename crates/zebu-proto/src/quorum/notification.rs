@@ -1,10 +1,10 @@
 //! Election port notifications, which carry the servers' votes.
 
 use alloc::vec::Vec;
-use core::fmt;
+use core::cmp::Ordering;
 
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write, begin_frame, end_frame};
-use crate::{Epoch, Sid, Zxid};
+use crate::{Sid, Zxid};
 
 /// Maximum frame length on the election port, in bytes, excluding the length prefix.
 ///
@@ -54,38 +54,61 @@ impl PeerState {
     }
 }
 
-/// An election round (in Java: election epoch or logical clock). Each server process numbers its rounds from 1.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Round(pub i64);
+/// Placeholder for the leader, zxid and epoch fields in a notification whose sender proposes no leader.
+pub const NO_PROPOSAL: i64 = i64::MIN;
 
-impl fmt::Display for Round {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+/// A proposed leader.
+///
+/// Source: `org.apache.zookeeper.server.quorum.Vote`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Vote {
+    /// The proposed leader.
+    pub leader: Sid,
+    /// Last transaction in the proposed leader's log.
+    pub zxid: Zxid,
+    /// Epoch of the proposed leader's history (`currentEpoch`).
+    pub peer_epoch: i64,
+}
+
+impl Vote {
+    /// The vote sent by a server that proposes no leader.
+    pub const NONE: Self = Self {
+        leader: Sid(NO_PROPOSAL),
+        zxid: Zxid(NO_PROPOSAL),
+        peer_epoch: NO_PROPOSAL,
+    };
+
+    /// Compares two votes by epoch, then zxid, then server id. The greater vote wins.
+    ///
+    /// Source: `FastLeaderElection.totalOrderPredicate`.
+    #[must_use]
+    pub fn order(&self, other: &Self) -> Ordering {
+        let key = |vote: &Self| (vote.peer_epoch, vote.zxid, vote.leader);
+        key(self).cmp(&key(other))
     }
 }
 
-/// The epoch in a vote: the proposed leader's current epoch, or [`PeerEpoch::NONE`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct PeerEpoch(pub i64);
-
-impl PeerEpoch {
-    /// The epoch that non-voting servers send. It is lower than every other epoch.
-    pub const NONE: Self = Self(i64::MIN);
+/// A server's state and vote, as reported to other servers during an election.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Notification {
+    /// The sender's state.
+    pub state: PeerState,
+    /// The leader that the sender proposes, or the leader that it chose in the last election.
+    pub vote: Vote,
+    /// The election round of the vote (Java: `electionEpoch`). Each server process numbers its rounds from 1.
+    pub round: i64,
+    /// Version of the message format, or 0 for the two oldest formats. Servers that use version 0 do not update the
+    /// epoch in their votes after an election.
+    pub version: i32,
 }
 
-impl From<Epoch> for PeerEpoch {
-    fn from(epoch: Epoch) -> Self {
-        Self(i64::from(epoch.0))
-    }
+impl Notification {
+    /// The format version that every server since ZooKeeper 3.5 sends.
+    pub const VERSION: i32 = 2;
 }
 
-impl fmt::Display for PeerEpoch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-/// A server's state and vote.
+/// A message on the election port: a [`Notification`], followed by the sender's ensemble configuration. `Text` holds
+/// the configuration text, either borrowed or owned.
 ///
 /// | offset | field | bytes |
 /// |---|---|---|
@@ -101,35 +124,21 @@ impl fmt::Display for PeerEpoch {
 /// Only zebu sends the second configuration (`change`). Java ZooKeeper ignores everything after the first
 /// configuration.
 ///
-/// A non-voting server sends `i64::MIN` as the proposed leader's [`Sid`], [`Zxid`] and epoch.
+/// The oldest format has no epoch field, so the epoch is taken from the zxid. A non-voting server sends [`Vote::NONE`].
 ///
 /// Source: `FastLeaderElection.buildMsg`, `FastLeaderElection.Messenger.WorkerReceiver.run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Notification<'a> {
-    /// The sender's state.
-    pub state: PeerState,
-    /// The server that the sender is voting for or following.
-    pub leader: Sid,
-    /// The proposed leader's last zxid.
-    pub zxid: Zxid,
-    /// The sender's election round.
-    pub round: Round,
-    /// The proposed leader's epoch. The oldest message format has no epoch field, so there it is extracted from the
-    /// proposed leader's zxid.
-    pub peer_epoch: PeerEpoch,
-    /// The message's version; 0 in the 28-byte and 40-byte formats.
-    pub version: i32,
+pub struct ElectionMessage<Text> {
+    /// The sender's state and vote.
+    pub notification: Notification,
     /// The sender's committed configuration, in text form; `None` if the message contains no configuration.
-    pub config: Option<&'a [u8]>,
+    pub config: Option<Text>,
     /// A newer configuration, in text form, that the sender has seen but that may not be committed yet. Only sent if
     /// `config` is also sent.
-    pub change: Option<&'a [u8]>,
+    pub change: Option<Text>,
 }
 
-impl<'a> Notification<'a> {
-    /// The version that every server since 3.5 sends.
-    pub const VERSION: i32 = 2;
-
+impl<'a> ElectionMessage<&'a [u8]> {
     /// Reads a frame's payload. Bytes after the last field are ignored.
     ///
     /// # Errors
@@ -141,20 +150,20 @@ impl<'a> Notification<'a> {
         let state = reader.int("state")?;
         let leader = Sid(reader.long("leader")?);
         let zxid = Zxid(reader.long("zxid")?);
-        let round = Round(reader.long("electionEpoch")?);
+        let round = reader.long("electionEpoch")?;
         // Use a signed shift to extract the epoch. Non-voting servers send `i64::MIN` as the zxid, and their epoch must
         // remain negative.
-        let mut peer_epoch = PeerEpoch(zxid.0 >> 32);
+        let mut peer_epoch = zxid.0 >> 32;
         let mut version = 0;
         let (mut config, mut change) = (None, None);
         if payload.len() != 28 {
-            peer_epoch = PeerEpoch(reader.long("peerEpoch")?);
+            peer_epoch = reader.long("peerEpoch")?;
             version = reader.int("version")?;
             if payload.len() == 40 {
                 version = 0;
             }
         }
-        if version >= Self::VERSION {
+        if version >= Notification::VERSION {
             let start = reader.clone();
             config = reader.buffer("config")?;
             if config.is_none() {
@@ -166,28 +175,50 @@ impl<'a> Notification<'a> {
         }
         let state =
             PeerState::from_i32(state).ok_or_else(|| unknown.error("state", DecodeErrorKind::Unknown(state)))?;
-        Ok(Self {
-            state,
+        let vote = Vote {
             leader,
             zxid,
-            round,
             peer_epoch,
+        };
+        let notification = Notification {
+            state,
+            vote,
+            round,
             version,
+        };
+        Ok(Self {
+            notification,
             config,
             change,
         })
     }
 
+    /// Returns a copy that owns its configuration texts.
+    #[must_use]
+    pub fn into_owned(self) -> ElectionMessage<Vec<u8>> {
+        ElectionMessage {
+            notification: self.notification,
+            config: self.config.map(<[u8]>::to_vec),
+            change: self.change.map(<[u8]>::to_vec),
+        }
+    }
+
     /// Appends the payload. Without a configuration, the 40-byte format is used.
     pub fn encode(&self, out: &mut impl Write) {
-        out.int(self.state.code());
-        out.long(self.leader.0);
-        out.long(self.zxid.0);
-        out.long(self.round.0);
-        out.long(self.peer_epoch.0);
+        let Notification {
+            state,
+            vote,
+            round,
+            version,
+        } = self.notification;
+        out.int(state.code());
+        out.long(vote.leader.0);
+        out.long(vote.zxid.0);
+        out.long(round);
+        out.long(vote.peer_epoch);
         match self.config {
             Some(config) => {
-                out.int(self.version);
+                out.int(version);
                 out.buffer(Some(config));
                 if self.change.is_some() {
                     out.buffer(self.change);
@@ -234,18 +265,42 @@ mod tests {
 
     use super::*;
 
-    const LOOKING: Notification<'_> = Notification {
-        state: PeerState::Looking,
-        leader: Sid(3),
-        zxid: Zxid(0x2_0000_0007),
-        round: Round(1),
-        peer_epoch: PeerEpoch(2),
-        version: Notification::VERSION,
+    const fn vote(peer_epoch: i64, zxid: i64, leader: i64) -> Vote {
+        Vote {
+            leader: Sid(leader),
+            zxid: Zxid(zxid),
+            peer_epoch,
+        }
+    }
+
+    const LOOKING: ElectionMessage<&[u8]> = ElectionMessage {
+        notification: Notification {
+            state: PeerState::Looking,
+            vote: vote(2, 0x2_0000_0007, 3),
+            round: 1,
+            version: Notification::VERSION,
+        },
         config: Some(b"version=0"),
         change: None,
     };
 
-    fn encoded(message: &Notification<'_>) -> Vec<u8> {
+    #[test]
+    fn epoch_counts_before_zxid_before_sid() {
+        let ordered = [
+            Vote::NONE,
+            vote(0, 9, 9),
+            vote(1, 1, 9),
+            vote(1, 2, 1),
+            vote(1, 2, 2),
+            vote(2, 0, 0),
+        ];
+        for pair in ordered.windows(2) {
+            assert_eq!(pair[0].order(&pair[1]), Ordering::Less);
+        }
+        assert_eq!(vote(1, 2, 3).order(&vote(1, 2, 3)), Ordering::Equal);
+    }
+
+    fn encoded(message: &ElectionMessage<&[u8]>) -> Vec<u8> {
         let mut bytes = Vec::new();
         message.encode(&mut bytes);
         bytes
@@ -254,18 +309,15 @@ mod tests {
     #[test]
     fn the_forms_of_28_and_of_40_bytes_have_version_0() {
         let bytes = encoded(&LOOKING);
-        let old = Notification {
-            version: 0,
-            config: None,
-            ..LOOKING
-        };
-        assert_eq!(Notification::decode(&bytes[..28]), Ok(old));
+        let mut old = LOOKING;
+        (old.notification.version, old.config) = (0, None);
+        assert_eq!(ElectionMessage::decode(&bytes[..28]), Ok(old));
         let mut of_40_bytes = bytes[..36].to_vec();
         of_40_bytes.int(1);
         assert_eq!(encoded(&old), of_40_bytes);
-        assert_eq!(Notification::decode(&of_40_bytes), Ok(old));
+        assert_eq!(ElectionMessage::decode(&of_40_bytes), Ok(old));
         of_40_bytes[39] = 77;
-        assert_eq!(Notification::decode(&of_40_bytes), Ok(old));
+        assert_eq!(ElectionMessage::decode(&of_40_bytes), Ok(old));
     }
 
     #[test]
@@ -273,25 +325,29 @@ mod tests {
         let mut bytes = encoded(&LOOKING)[..36].to_vec();
         bytes.int(1);
         bytes.int(-5);
-        let message = Notification::decode(&bytes).unwrap();
-        assert_eq!((message.version, message.config), (1, None));
+        let message = ElectionMessage::decode(&bytes).unwrap();
+        assert_eq!((message.notification.version, message.config), (1, None));
     }
 
     #[test]
-    fn who_may_not_vote_has_no_epoch_in_the_oldest_form_either() {
-        let nobody = Notification {
-            leader: Sid(i64::MIN),
-            zxid: Zxid(i64::MIN),
-            ..LOOKING
-        };
+    fn non_voter_has_a_negative_epoch_in_the_oldest_format() {
+        let mut nobody = LOOKING;
+        nobody.notification.vote = Vote::NONE;
         let message = encoded(&nobody);
-        assert!(Notification::decode(&message[..28]).unwrap().peer_epoch.0 < 0);
+        assert!(
+            ElectionMessage::decode(&message[..28])
+                .unwrap()
+                .notification
+                .vote
+                .peer_epoch
+                < 0
+        );
     }
 
     #[test]
-    fn what_is_wrong_is_named_with_its_place() {
+    fn errors_name_the_field_and_its_offset() {
         let check = |bytes: &[u8], kind, field, offset| {
-            assert_eq!(Notification::decode(bytes), Err(DecodeError { kind, field, offset }));
+            assert_eq!(ElectionMessage::decode(bytes), Err(DecodeError { kind, field, offset }));
         };
         let bytes = encoded(&LOOKING);
         check(&bytes[..27], DecodeErrorKind::Short, "electionEpoch", 20);
@@ -309,15 +365,15 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_the_configuration_is_a_change_or_nothing() {
-        let changing = Notification {
-            change: Some(b"version=1"),
+    fn bytes_after_the_configuration_are_a_change_or_are_ignored() {
+        let changing = ElectionMessage {
+            change: Some(&b"version=1"[..]),
             ..LOOKING
         };
         let mut bytes = encoded(&changing);
-        assert_eq!(Notification::decode(&bytes), Ok(changing));
+        assert_eq!(ElectionMessage::decode(&bytes), Ok(changing));
         bytes.pop();
-        assert_eq!(Notification::decode(&bytes), Ok(LOOKING));
+        assert_eq!(ElectionMessage::decode(&bytes), Ok(LOOKING));
     }
 
     #[test]
@@ -334,26 +390,26 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(
+        fn messages_round_trip(
             state in 0..4,
             numbers: [i64; 4],
             config in prop::option::of(prop::collection::vec(any::<u8>(), 0..50)),
             change in prop::option::of(prop::collection::vec(any::<u8>(), 0..50)),
         ) {
-            let message = Notification {
-                state: PeerState::from_i32(state).unwrap(),
-                leader: Sid(numbers[0]),
-                zxid: Zxid(numbers[1]),
-                round: Round(numbers[2]),
-                peer_epoch: PeerEpoch(numbers[3]),
-                version: if config.is_some() { Notification::VERSION } else { 0 },
+            let message = ElectionMessage {
+                notification: Notification {
+                    state: PeerState::from_i32(state).unwrap(),
+                    vote: vote(numbers[0], numbers[1], numbers[2]),
+                    round: numbers[3],
+                    version: if config.is_some() { Notification::VERSION } else { 0 },
+                },
                 config: config.as_deref(),
                 change: change.as_deref().filter(|_| config.is_some()),
             };
             let frame = message.to_frame();
             let (payload, taken) = election_frame(&frame).unwrap().unwrap();
             prop_assert_eq!(taken, frame.len());
-            prop_assert_eq!(Notification::decode(payload), Ok(message));
+            prop_assert_eq!(ElectionMessage::decode(payload), Ok(message));
         }
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use zebu_proto::jute::Write;
 use zebu_proto::quorum::{
-    ConfigVersion, ConnectionVersion, HostPort, InitialMessage, LeaderMessage, LearnerInfo, LearnerMessage,
-    Notification, PacketType, PeerEpoch, PeerState, QuorumConfig, QuorumPacket, Role, Round, SNAPSHOT_SIGNATURE,
-    SessionTouch, SnapshotPart, SnapshotStream, election_frame,
+    ConfigVersion, ConnectionVersion, ElectionMessage, HostPort, InitialMessage, LeaderMessage, LearnerInfo,
+    LearnerMessage, Notification, PacketType, PeerState, QuorumConfig, QuorumPacket, Role, SNAPSHOT_SIGNATURE,
+    SessionTouch, SnapshotPart, SnapshotStream, Vote, election_frame,
 };
 use zebu_proto::snapshot::{END_MARK, encode_node};
 use zebu_proto::txn::{Txn, TxnRecord};
@@ -40,10 +40,10 @@ impl Between {
         }
     }
 
-    fn notification(&self) -> Notification<'_> {
+    fn notification(&self) -> ElectionMessage<&[u8]> {
         let (payload, taken) = election_frame(&self.bytes).unwrap().unwrap();
         assert_eq!(taken, self.bytes.len());
-        Notification::decode(payload).unwrap()
+        ElectionMessage::decode(payload).unwrap()
     }
 }
 
@@ -276,50 +276,42 @@ fn the_initial_election_message_contains_the_senders_addresses() {
 #[test]
 fn votes_contain_state_and_candidate() {
     each_release_between(|messages| {
-        let sent = |step: &str, sender: i64, receiver: i64| -> Vec<Notification<'_>> {
+        let sent = |step: &str, sender: i64, receiver: i64| -> Vec<Notification> {
             let sent = messages.iter().filter(|message| {
                 (message.step, message.kind) == (step, "notification")
                     && (message.sender, message.receiver) == (Sid(sender), Sid(receiver))
             });
-            sent.map(Between::notification).collect()
+            let sent = sent.map(Between::notification);
+            sent.inspect(|message| assert_eq!(message.change, None))
+                .map(|message| message.notification)
+                .collect()
         };
         // Server 3 votes for itself, with an empty log.
         let first = sent("start/voters", 3, 2)[0];
-        let vote = Notification {
-            state: PeerState::Looking,
+        let vote = Vote {
             leader: Sid(3),
             zxid: Zxid::ZERO,
-            round: Round(1),
-            peer_epoch: PeerEpoch(0),
+            peer_epoch: 0,
+        };
+        let looking = Notification {
+            state: PeerState::Looking,
+            vote,
+            round: 1,
             version: Notification::VERSION,
-            config: first.config,
-            change: None,
         };
-        assert_eq!(first, vote);
+        assert_eq!(first, looking);
         // An observer sends a notification without a vote, and the leader replies.
-        let asked = sent("start/observer", 4, 3)[0];
         let no_vote = Notification {
-            leader: Sid(i64::MIN),
-            zxid: Zxid(i64::MIN),
-            peer_epoch: PeerEpoch::NONE,
-            ..vote
+            vote: Vote::NONE,
+            ..looking
         };
-        assert_eq!(
-            asked,
-            Notification {
-                config: asked.config,
-                ..no_vote
-            }
-        );
-        let answers = sent("start/observer", 3, 4);
-        let answer = answers[0];
+        assert_eq!(sent("start/observer", 4, 3)[0], no_vote);
         let leading = Notification {
             state: PeerState::Leading,
-            peer_epoch: PeerEpoch(1),
-            config: answer.config,
-            ..vote
+            vote: Vote { peer_epoch: 1, ..vote },
+            ..looking
         };
-        assert_eq!(answer, leading);
+        assert_eq!(sent("start/observer", 3, 4)[0], leading);
         assert_eq!(sent("start/observer", 1, 4)[0].state, PeerState::Following);
     });
 }

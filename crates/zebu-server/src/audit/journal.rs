@@ -97,7 +97,7 @@ impl Journal {
 
     /// Records a batch of client requests that the server has just handled.
     pub(crate) fn asked(&mut self, requests: ClientRequests) {
-        self.entries.request_bytes += requests.frames.len();
+        self.entries.request_bytes += requests.frames.heap_bytes();
         self.entries.requests.push((self.entries.events.len(), requests));
     }
 

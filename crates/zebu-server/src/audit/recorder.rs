@@ -86,7 +86,7 @@ impl Recorder {
             self.sessions.retain(|_, (last, _)| last.plus(KEPT_MS) >= *received);
             self.next_sweep = received.plus(KEPT_MS);
         }
-        let mut writes = RequestFrame::all(frames).filter_map(logged).peekable();
+        let mut writes = frames.iter().filter_map(logged).peekable();
         if writes.peek().is_none() {
             return;
         }
@@ -242,8 +242,7 @@ mod tests {
             conn: ConnId(1),
             session,
             ids: ids.clone(),
-            frames,
-            count: requests.len(),
+            frames: RequestFrame::all(&frames).collect(),
             received: Millis(received),
         });
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use zebu_member::{Event, LearnerPort, Member, Outside, Route};
 use zebu_node::{Now, RestoreStep, Stopped};
-use zebu_proto::quorum::{HostPort, LeaderMessage, LearnerMessage, MemberAddress, Notification, QuorumConfig};
+use zebu_proto::quorum::{ElectionMessage, HostPort, LeaderMessage, LearnerMessage, MemberAddress, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_store::{EpochFile, Sections, SnapshotDigest, SnapshotWriter, StoreError};
 use zebu_tree::Tree;
@@ -201,9 +201,7 @@ impl EnsembleDriver {
         tracing::debug!(?event, "on the election port");
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
-            ElectionEvent::Notified { from, notification } => {
-                member.notified(out, from, &notification.as_notification())
-            }
+            ElectionEvent::Notified { from, received } => member.notified(out, from, &received.message),
             ElectionEvent::Reachable(sid) => {
                 out.host.shared.reachable.lock().insert(sid);
                 member.reachable(out, sid, true)
@@ -495,9 +493,9 @@ impl Outside for ServerOutside {
         self.move_ports(config);
     }
 
-    fn notify(&mut self, to: Sid, notification: &Notification<'_>) {
-        tracing::debug!(%to, ?notification, "sending a notification");
-        self.election.send(to, notification.to_frame());
+    fn notify(&mut self, to: Sid, message: &ElectionMessage<&[u8]>) {
+        tracing::debug!(%to, notification = ?message, "sending a notification");
+        self.election.send(to, message.to_frame());
     }
 
     fn open_port(&mut self, port: LearnerPort) {
@@ -562,7 +560,7 @@ impl Outside for ServerOutside {
         tracing::info!(sid = link.sid(), peer = %link.peer, %zxid, nodes = capture.nodes(), "sending the whole tree to a learner");
         self.links.learners.send(id, &LeaderMessage::Snap { zxid });
         let source = TreeSource { capture, generation };
-        self.links.learners.send_tree(id, source, &self.host.shared.replica);
+        self.links.learners.send_tree(id, source);
     }
 
     fn close_learner(&mut self, id: LearnerId, why: &'static str) {

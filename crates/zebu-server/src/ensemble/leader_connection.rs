@@ -182,7 +182,7 @@ impl Task {
             ended = link.run(writing, &self.shared.replica) => ended,
             _ = closed.changed() => Ok(()),
         };
-        link.give_up(&self.shared.replica);
+        link.give_up();
         ended
     }
 

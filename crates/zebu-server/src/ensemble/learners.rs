@@ -9,7 +9,6 @@ use zebu_proto::Millis;
 use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
 
-use crate::applied::Applied;
 use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
@@ -222,11 +221,11 @@ impl Learners {
 
     /// Queues a snapshot of the tree, to be sent at the next flush. Packets that are queued later are sent after the
     /// snapshot.
-    pub(super) fn send_tree(&mut self, id: LearnerId, source: TreeSource, applied: &Applied) {
+    pub(super) fn send_tree(&mut self, id: LearnerId, source: TreeSource) {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.hand_over(&mut self.broadcasts);
             learner.news = News::Other;
-            learner.link.send_tree(source, applied);
+            learner.link.send_tree(source);
         }
     }
 

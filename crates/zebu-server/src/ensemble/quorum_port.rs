@@ -101,7 +101,7 @@ struct Learner {
 impl Drop for Learner {
     fn drop(&mut self) {
         let Caller { listener, id, .. } = &self.caller;
-        self.link.give_up(&listener.shared.replica);
+        self.link.give_up();
         listener.tell(PeerEvent::LearnerLost { id: *id });
     }
 }

@@ -125,7 +125,7 @@ fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
     let connections = (0..100).rev();
     let said: Vec<_> = connections.map(|connection| (connection, link.received(1))).collect();
     assert!(!said[0].1.is_outdated(Duration::ZERO), "the connection is there");
-    link.give_up(&shared.replica);
+    link.give_up();
     assert!(!said[0].1.is_outdated(Duration::from_hours(1)));
     until("a tick passes", || {
         said.iter().all(|(_, unhandled)| unhandled.is_outdated(TICK))

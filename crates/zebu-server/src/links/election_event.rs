@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tokio::sync::OwnedSemaphorePermit;
-use zebu_proto::quorum::{Notification, PeerEpoch, PeerState, Round};
-use zebu_proto::{Sid, Zxid};
+use zebu_proto::Sid;
+use zebu_proto::quorum::ElectionMessage;
 
 /// An event on the election port.
 #[derive(Debug)]
@@ -13,7 +13,7 @@ pub(crate) enum ElectionEvent {
     Notified {
         /// The sender, which need not be a member.
         from: Sid,
-        notification: Received,
+        received: Received,
     },
     /// The given server has become reachable: there is now a connection to its election port.
     Reachable(Sid),
@@ -24,57 +24,21 @@ pub(crate) enum ElectionEvent {
     Panicked,
 }
 
-/// An election message ([`Notification`]) received from another server. It owns its data instead of borrowing it.
+/// An election message received from another server.
 ///
 /// The number of live `Received` values per peer is limited. At the limit, the election port stops reading from the
 /// peer until one is dropped.
 #[derive(Debug)]
 pub(crate) struct Received {
-    /// The sender's state.
-    pub(crate) state: PeerState,
-    /// The server that the sender votes for or follows.
-    pub(crate) leader: Sid,
-    /// The last zxid of the proposed leader.
-    pub(crate) zxid: Zxid,
-    /// The sender's election round.
-    pub(crate) round: Round,
-    /// The epoch of the proposed leader.
-    pub(crate) peer_epoch: PeerEpoch,
-    /// Notification format version.
-    pub(crate) version: i32,
-    /// The committed ensemble configuration, as known to the sender.
-    pub(crate) config: Option<Vec<u8>>,
-    /// A newer configuration known to the sender, which may not be committed yet.
-    pub(crate) change: Option<Vec<u8>>,
+    pub(crate) message: ElectionMessage<Vec<u8>>,
     _room: OwnedSemaphorePermit,
 }
 
 impl Received {
-    pub(crate) fn new(notification: &Notification<'_>, room: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(message: ElectionMessage<&[u8]>, room: OwnedSemaphorePermit) -> Self {
         Self {
-            state: notification.state,
-            leader: notification.leader,
-            zxid: notification.zxid,
-            round: notification.round,
-            peer_epoch: notification.peer_epoch,
-            version: notification.version,
-            config: notification.config.map(<[u8]>::to_vec),
-            change: notification.change.map(<[u8]>::to_vec),
+            message: message.into_owned(),
             _room: room,
-        }
-    }
-
-    /// Borrows the content as a [`Notification`].
-    pub(crate) fn as_notification(&self) -> Notification<'_> {
-        Notification {
-            state: self.state,
-            leader: self.leader,
-            zxid: self.zxid,
-            round: self.round,
-            peer_epoch: self.peer_epoch,
-            version: self.version,
-            config: self.config.as_deref(),
-            change: self.change.as_deref(),
         }
     }
 }

@@ -405,14 +405,9 @@ impl Link {
     }
 
     /// Appends a tree, followed by its signature.
-    pub(crate) fn send_tree(&self, source: TreeSource, applied: &Applied) {
+    pub(crate) fn send_tree(&self, source: TreeSource) {
         let mut queue = self.queue.lock();
-        if queue.is_closed {
-            drop(queue);
-            // Release the point-in-time view of the tree here. The connection's task would normally do so, but it has
-            // already ended.
-            end_capture(applied, &source);
-        } else {
+        if !queue.is_closed {
             queue.pieces.push_back(Piece::Tree(source));
         }
     }
@@ -422,8 +417,7 @@ impl Link {
         let mut queue = self.queue.lock();
         queue.is_over = true;
         queue.front = Parts::default();
-        // Leave any tree snapshots in the queue. Releasing a snapshot requires access to the tree, which this method
-        // does not have. The connection's task releases them in `give_up`.
+        // Leave queued snapshots for the connection's task to drop. Freeing one can take too long for this thread.
         queue.pieces.retain(|piece| matches!(piece, Piece::Tree(_)));
         queue.bytes = 0;
         queue.packets.clear();
@@ -511,7 +505,7 @@ impl Link {
                 socket.write_all_buf(&mut parts).await?;
                 socket.flush().await?;
             } else if let Some(Piece::Tree(source)) = tree {
-                self.run_tree(&ActiveCapture { source, applied }, &mut socket).await?;
+                self.run_tree(&source, applied, &mut socket).await?;
             } else if is_over {
                 return socket.shutdown().await;
             } else {
@@ -521,8 +515,12 @@ impl Link {
         }
     }
 
-    async fn run_tree(&self, active: &ActiveCapture<'_>, socket: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
-        let ActiveCapture { source, applied } = active;
+    async fn run_tree(
+        &self,
+        source: &TreeSource,
+        applied: &Applied,
+        socket: &mut (impl AsyncWrite + Unpin),
+    ) -> io::Result<()> {
         let mut piece = Vec::with_capacity(PIECE_BYTES * 2);
         source.capture.encode_head(&mut piece);
         loop {
@@ -551,7 +549,7 @@ impl Link {
     }
 
     /// Frees the queue of a closed connection.
-    pub(crate) fn give_up(&self, applied: &Applied) {
+    pub(crate) fn give_up(&self) {
         let pieces = {
             let mut queue = self.queue.lock();
             queue.is_over = true;
@@ -564,35 +562,9 @@ impl Link {
             std::mem::take(&mut queue.pieces)
         };
         self.drained.notify_one();
-        for piece in pieces {
-            if let Piece::Tree(source) = piece {
-                end_capture(applied, &source);
-            }
-        }
+        // A queued snapshot can take a long time to free, so drop it after the queue has been unlocked.
+        drop(pieces);
     }
-}
-
-/// A point-in-time view of the tree that is being sent to a learner. Dropping this value releases the view, even if the
-/// sending task is cancelled.
-struct ActiveCapture<'s> {
-    source: TreeSource,
-    applied: &'s Applied,
-}
-
-impl Drop for ActiveCapture<'_> {
-    fn drop(&mut self) {
-        end_capture(self.applied, &self.source);
-    }
-}
-
-fn end_capture(applied: &Applied, source: &TreeSource) {
-    let leftovers = {
-        let mut replica = applied.write();
-        (applied.tree_generation() == source.generation).then(|| replica.tree_mut().end_capture(&source.capture))
-    };
-    // Free the old node versions that were kept for the snapshot. Do this after unlocking the tree, because freeing a
-    // million nodes takes a while.
-    drop(leftovers);
 }
 
 #[cfg(test)]
@@ -702,7 +674,7 @@ pub(crate) mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (link, _socket, _other) = link().await;
-        link.send_tree(source(&server), &server.shared.replica);
+        link.send_tree(source(&server));
         let (stuck, _never_read) = tokio::io::duplex(1);
         let mut running = Box::pin(link.run(stuck, &server.shared.replica));
         tokio::select! {
@@ -723,8 +695,8 @@ pub(crate) mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (link, _socket, _other) = link().await;
-        link.give_up(&server.shared.replica);
-        link.send_tree(source(&server), &server.shared.replica);
+        link.give_up();
+        link.send_tree(source(&server));
         assert_eq!(server.shared.replica.read().tree().capture_count(), 0);
         server.stop();
     }
@@ -747,7 +719,7 @@ pub(crate) mod tests {
             }
         });
         let (link, _socket, _other) = link().await;
-        link.send_tree(source(&server), &server.shared.replica);
+        link.send_tree(source(&server));
         link.close();
         let before = turns.load(Ordering::Relaxed);
         link.run(tokio::io::sink(), &server.shared.replica).await.unwrap();
@@ -763,7 +735,7 @@ pub(crate) mod tests {
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (link, socket, mut other) = link().await;
         drop(socket);
-        link.give_up(&server.shared.replica);
+        link.give_up();
         assert_eq!(other.read(&mut [0]).await.unwrap(), 0);
         // Sending on a closed connection does nothing, and is not an error.
         assert!(link.send(|out| out.extend(b"late")));

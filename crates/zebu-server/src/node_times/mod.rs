@@ -94,7 +94,7 @@ impl NodeTimes {
     pub(crate) fn event(&mut self, stats: &ServerStats, event: &NodeEvent) {
         match event {
             NodeEvent::Requests(requests) => {
-                let (waited_ms, count) = (self.began.mono.since(requests.received), requests.count as u64);
+                let (waited_ms, count) = (self.began.mono.since(requests.received), requests.frames.len() as u64);
                 self.queue.add_several(&stats.node.queue_ms, waited_ms, count);
                 self.taken_now += count;
             }

@@ -72,13 +72,11 @@ pub(crate) fn dump(tree: &mut Tree) -> Dump {
     let mut bytes = Vec::new();
     capture.encode_head(&mut bytes);
     while !tree.read_capture(&capture, &mut bytes, 1 << 20) {}
-    let dump = Dump {
+    Dump {
         zxid: capture.zxid(),
         digest: capture.digest(),
         bytes: Bytes::from(bytes),
-    };
-    drop(tree.end_capture(&capture));
-    dump
+    }
 }
 
 fn sections(dump: &Dump) -> Sections {

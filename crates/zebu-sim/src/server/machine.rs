@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use zebu_member::{Event, LearnerPort, MemberRole, Outside, Route};
 use zebu_node::{Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Stopped, WatchTable};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage, Notification, QuorumConfig};
+use zebu_proto::quorum::{ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
 use zebu_store::{EpochFile, LogRolls, LogWriter, Store, StoreError};
@@ -360,7 +360,6 @@ impl Machine {
         }
         let transfer = self.transfers.remove(&id)?;
         let (zxid, digest) = (transfer.capture.zxid(), transfer.capture.digest());
-        drop(self.replica.tree_mut().end_capture(&transfer.capture));
         Some(Dump {
             zxid,
             digest,
@@ -370,9 +369,7 @@ impl Machine {
 
     /// Ends the transfer of the tree to a learner, and releases the point-in-time view of the tree that was being sent.
     pub(crate) fn end_transfer(&mut self, id: LearnerId) {
-        if let Some(transfer) = self.transfers.remove(&id) {
-            drop(self.replica.tree_mut().end_capture(&transfer.capture));
-        }
+        self.transfers.remove(&id);
     }
 }
 
@@ -567,9 +564,9 @@ impl Outside for Machine {
 
     fn config_activated(&mut self, _: &Arc<QuorumConfig>, _: bool) {}
 
-    fn notify(&mut self, to: Sid, notification: &Notification<'_>) {
+    fn notify(&mut self, to: Sid, message: &ElectionMessage<&[u8]>) {
         let mut bytes = Vec::with_capacity(NOTIFICATION_BYTES);
-        notification.encode(&mut bytes);
+        message.encode(&mut bytes);
         self.step(Step::Notify(to, bytes.into()));
     }
 

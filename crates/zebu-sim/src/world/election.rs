@@ -1,6 +1,6 @@
 //! Connections between the servers' election ports.
 
-use zebu_proto::quorum::Notification;
+use zebu_proto::quorum::ElectionMessage;
 
 use super::*;
 
@@ -70,7 +70,7 @@ impl World {
                 self.at(delay, notify);
             }
         }
-        let notification = Notification::decode(notification);
+        let notification = ElectionMessage::decode(notification);
         let notification = notification.unwrap_or_else(|error| panic!("a notification of {sid}: {error}"));
         let side = self.side(to);
         self.act(side, |member, machine| member.notified(machine, sid, &notification))

@@ -169,9 +169,9 @@ fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket,
         }
         rest = &rest[frame.whole.len()..];
     }
-    let requests = ClientRequests::new(socket, rest.to_vec(), now.mono);
-    if requests.count > 0 {
-        socket.hands_over(requests.count);
+    let requests = ClientRequests::new(socket, rest, now.mono);
+    if !requests.frames.is_empty() {
+        socket.hands_over(requests.frames.len());
         member.requests(machine, &requests, now);
     }
 }

@@ -230,9 +230,32 @@ fn snapshot_is_the_tree_at_its_beginning_despite_later_changes() {
         version: -1,
     });
     let loaded = read_all(&bench.tree, &capture, &mut out);
-    drop(bench.tree.end_capture(&capture));
     assert_eq!(loaded.digest(), capture.digest());
     assert_eq!(loaded.node_count(), capture.nodes());
     assert!(loaded.node("/n3").is_none());
     assert_eq!(loaded.node("/n18").unwrap().data().as_bytes(), b"data");
+}
+
+#[test]
+fn dropping_a_capture_ends_it_and_leaves_the_others_intact() {
+    let mut bench = Bench::new(Settings::default());
+    bench.run(&create("/a", CreateMode::Persistent));
+    let dropped = bench.tree.begin_capture();
+    let kept = bench.tree.begin_capture();
+    drop(dropped);
+    assert_eq!(bench.tree.capture_count(), 1);
+    bench.run(&delete("/a"));
+    let mut out = Vec::new();
+    kept.encode_head(&mut out);
+    assert!(read_all(&bench.tree, &kept, &mut out).node("/a").is_some());
+    drop(kept);
+    assert_eq!(bench.tree.capture_count(), 0);
+}
+
+#[test]
+#[should_panic(expected = "another tree")]
+fn capture_cannot_be_read_from_another_tree() {
+    let (mut one, mut other) = (Bench::new(Settings::default()), Bench::new(Settings::default()));
+    let (capture, _own) = (one.tree.begin_capture(), other.tree.begin_capture());
+    other.tree.read_capture(&capture, &mut Vec::new(), 1);
 }

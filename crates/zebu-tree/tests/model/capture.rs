@@ -84,16 +84,14 @@ fn snapshot_is_the_state_at_its_zxid() {
             let at = random.below(readings.len());
             if random.one_in(40) {
                 // Abandon this snapshot before it is complete.
-                let reading = readings.swap_remove(at);
-                drop(pair.tree.end_capture(&reading.capture));
+                readings.swap_remove(at);
                 continue;
             }
             let reading = &mut readings[at];
             let wanted = reading.bytes.len() + random.below(400);
             if pair.tree.read_capture(&reading.capture, &mut reading.bytes, wanted) {
                 reading.check(&pair.tree);
-                let reading = readings.swap_remove(at);
-                drop(pair.tree.end_capture(&reading.capture));
+                readings.swap_remove(at);
             }
         }
     });

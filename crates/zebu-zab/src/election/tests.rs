@@ -40,7 +40,7 @@ const fn says(state: PeerState, vote: Vote, round: i64) -> Notification {
         state,
         vote,
         round,
-        version: VERSION,
+        version: Notification::VERSION,
     }
 }
 

@@ -4,15 +4,14 @@ use alloc::sync::Arc;
 use alloc::vec;
 
 use bytes::Bytes;
-use zebu_proto::quorum::{ConfigVersion, LearnerInfo, PeerState, QuorumConfig};
+use zebu_proto::quorum::{ConfigVersion, LearnerInfo, Notification, PeerState, QuorumConfig, Vote};
 
 use super::*;
-use crate::election::{ElectionTimes, Notification};
+use crate::election::ElectionTimes;
 use crate::leader::OwnHistory;
 use crate::learner::LearnerEffect;
 use crate::members::Members;
 use crate::peer::{Effect, Peer, PeerConfig};
-use crate::vote::Vote;
 
 const TICK_MS: u64 = 100;
 const OBSERVER: LearnerId = LearnerId(1);

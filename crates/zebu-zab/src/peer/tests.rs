@@ -4,10 +4,9 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec;
 
-use zebu_proto::quorum::{ConfigVersion, LearnerInfo, QuorumConfig};
+use zebu_proto::quorum::{ConfigVersion, LearnerInfo, QuorumConfig, Vote};
 
 use super::*;
-use crate::vote::Vote;
 
 fn members() -> Members {
     members_of(3)

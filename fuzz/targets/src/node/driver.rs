@@ -259,7 +259,7 @@ impl Driver {
                 jute::end_frame(&mut frames, start);
             }
         }
-        let requests = ClientRequests::new(&conn, frames, Millis(self.now_ms));
+        let requests = ClientRequests::new(&conn, &frames, Millis(self.now_ms));
         self.node.requests(&self.replica, &requests, now(self.now_ms));
     }
 

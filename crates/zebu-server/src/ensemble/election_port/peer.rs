@@ -11,7 +11,7 @@ use tokio::net::TcpSocket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use zebu_proto::Sid;
-use zebu_proto::quorum::{HostPort, Notification};
+use zebu_proto::quorum::{ElectionMessage, HostPort};
 
 use super::link::Link;
 use super::mailbox::{Arrival, Mailbox};
@@ -460,11 +460,11 @@ impl PeerTask {
             let decode = |payload: &[u8]| decode(payload, room);
             match link.take_frame(decode).map_err(|error| error.to_string())? {
                 None => return Ok(true),
-                Some(Ok(notification)) => {
+                Some(Ok(received)) => {
                     *malformed = 0;
                     *is_worthwhile = true;
                     let from = self.sid;
-                    self.port.emit(ElectionEvent::Notified { from, notification });
+                    self.port.emit(ElectionEvent::Notified { from, received });
                 }
                 Some(Err(error)) => {
                     *malformed += 1;
@@ -486,8 +486,8 @@ fn backoff(failures: u32) -> Duration {
 }
 
 fn decode(payload: &[u8], room: OwnedSemaphorePermit) -> Result<Received, String> {
-    match Notification::decode(payload) {
-        Ok(notification) => Ok(Received::new(&notification, room)),
+    match ElectionMessage::decode(payload) {
+        Ok(message) => Ok(Received::new(message, room)),
         Err(error) => Err(error.to_string()),
     }
 }

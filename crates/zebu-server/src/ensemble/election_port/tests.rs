@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use zebu_proto::Zxid;
-use zebu_proto::quorum::{ConnectionVersion, Notification, PeerEpoch, PeerState, Round};
+use zebu_proto::quorum::{ConnectionVersion, ElectionMessage, Notification, PeerState, Vote};
 
 use super::*;
 use crate::captured_log::CapturedLog;
@@ -39,14 +39,19 @@ async fn patient<T>(what: &str, wait: impl Future<Output = T>) -> T {
 }
 
 fn frame(round: i64) -> Vec<u8> {
-    Notification {
-        state: PeerState::Looking,
+    let vote = Vote {
         leader: Sid(1),
         zxid: Zxid(7),
-        round: Round(round),
-        peer_epoch: PeerEpoch(0),
-        version: Notification::VERSION,
-        config: Some(b"version=0"),
+        peer_epoch: 0,
+    };
+    ElectionMessage {
+        notification: Notification {
+            state: PeerState::Looking,
+            vote,
+            round,
+            version: Notification::VERSION,
+        },
+        config: Some(&b"version=0"[..]),
         change: None,
     }
     .to_frame()
@@ -160,11 +165,11 @@ impl Server {
     /// Waits for the next notification from server `sid` and returns its election round. Ignores all other events.
     async fn round_from(&mut self, sid: i64) -> i64 {
         loop {
-            if let ElectionEvent::Notified { from, notification } = self.event().await
+            if let ElectionEvent::Notified { from, received } = self.event().await
                 && from == Sid(sid)
             {
-                assert_eq!(notification.config.as_deref(), Some(&b"version=0"[..]));
-                return notification.round.0;
+                assert_eq!(received.message.config.as_deref(), Some(&b"version=0"[..]));
+                return received.message.notification.round;
             }
         }
     }
@@ -274,8 +279,8 @@ async fn when_all_speak_at_once_one_connection_remains_for_each_two() {
             // Notifications from the two other servers may arrive in any order.
             let mut missing: BTreeSet<i64> = (1..=3).filter(|from| *from != n).collect();
             while !missing.is_empty() {
-                if let ElectionEvent::Notified { from, notification } = server.event().await
-                    && notification.round == Round(round)
+                if let ElectionEvent::Notified { from, received } = server.event().await
+                    && received.message.notification.round == round
                 {
                     missing.remove(&from.0);
                 }
@@ -674,8 +679,8 @@ async fn no_more_is_read_from_a_server_than_is_handled() {
     }
     let mut held = Vec::new();
     while held.len() < peer::UNHANDLED_MAX {
-        if let ElectionEvent::Notified { notification, .. } = server.event().await {
-            held.push(notification);
+        if let ElectionEvent::Notified { received, .. } = server.event().await {
+            held.push(received);
         }
     }
     // The server stops reading from the peer that has too many unhandled messages, but still receives messages from
@@ -687,7 +692,7 @@ async fn no_more_is_read_from_a_server_than_is_handled() {
             break;
         }
     }
-    assert_eq!(held.last().unwrap().round, Round(8));
+    assert_eq!(held.last().unwrap().message.notification.round, 8);
     drop(held);
     for round in 9..=20 {
         assert_eq!(server.round_from(3).await, round);
