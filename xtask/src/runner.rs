@@ -55,7 +55,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     let mut reports = Vec::new();
     thread::scope(|scope| {
-        // Installing mostly waits for downloads, so do it in the background while steps that need nothing run.
+        // Install in the background, since it mostly waits for downloads. Steps without prerequisites can start now.
         scope.spawn(|| LazyLock::force(&installation));
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {
@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs the steps in `group` concurrently. `before` and `total` are step counts for the progress display.
+/// Runs the steps in `group` concurrently. For the progress display, `before` of the `total` steps precede this group.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -99,8 +99,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Divides the selected steps into groups that run concurrently. A background build is grouped with the next selected
-/// step only if the two are adjacent in the full list. Any later step may need the finished build.
+/// Splits the selected steps into groups. The steps within a group run concurrently. A background build may overlap
+/// only with the group that directly follows it in the full step list, because later steps may need its output.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;

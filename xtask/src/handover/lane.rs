@@ -41,23 +41,23 @@ struct Case<'a> {
     product: Product,
     crash: &'a Crash,
     knowledge: Knowledge,
-    /// Results of starting each Java release on the same files. Computed on demand, after a server has failed.
+    /// How the Java releases behave on this crash's files. Computed only when needed to judge a failure.
     java: Option<JavaAlone>,
 }
 
-/// Results of starting each Java release on a data directory left by a Java server.
+/// How the Java releases behave on a data directory after a Java crash. Zebu is allowed to fail in the same ways.
 pub(super) struct JavaAlone {
     /// Whether at least one Java release started successfully and passed all checks.
     copes: bool,
-    /// The kinds of failure that the Java releases showed, such as `LOST` or `refused`.
+    /// The ways in which the Java releases failed, such as `LOST` or `refused`.
     faults: BTreeSet<String>,
 }
 
 impl JavaAlone {
     /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// A refusal to start is ignored if all Java releases fail and at least one of them starts but then fails a check.
-    /// Any other failure is ignored if some Java release shows the same kind of failure.
+    /// Most failures are ignored if some Java release fails in the same way. A refusal to start has two conditions:
+    /// no Java release passes, and at least one fails for a reason other than refusing to start.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -76,7 +76,7 @@ struct Verdict {
     excused: usize,
     /// Failures already printed to the console, each identified by its kind and the sequence of servers.
     known: BTreeSet<String>,
-    /// Number of failures that repeat one already printed. Their details appear only in the log.
+    /// Number of duplicate failures. Their details go to the log but not to the console.
     alike: usize,
 }
 
@@ -99,7 +99,7 @@ impl<'a> Lane<'a> {
         }
     }
 
-    /// Runs a scenario under `strace`, then checks the data directory that each possible crash would leave.
+    /// Runs a scenario under `strace`. Then simulates crashes during that run and checks that servers can recover.
     pub(super) fn judge(&mut self, plan: &Plan, scenario: &'static Scenario, product: Product) -> Tally {
         let name = format!("{} {}", product.name(), scenario.name);
         self.context.say(&format!("{name}: it {}", scenario.what));
@@ -144,7 +144,7 @@ impl<'a> Lane<'a> {
         verdict.tally
     }
 
-    /// Runs a scenario under `strace`. Returns all possible crashes, and the server's expected final state.
+    /// Runs a scenario under `strace`. Returns the crash points to simulate and the server's expected final state.
     fn recorded(&mut self, scenario: &Scenario, product: Product) -> Result<(Vec<Crash>, Knowledge)> {
         let home = self.home();
         let mut knowledge = Knowledge::default();
@@ -264,7 +264,7 @@ impl<'a> Lane<'a> {
         ));
     }
 
-    /// Starts a server on the files in `image`, checks its state and stops it. Returns the resulting files.
+    /// Starts, checks and stops a server on a copy of the data directory `image`. Returns the modified copy.
     fn live(&mut self, lines: &[&str], product: Product, image: &Image, knowledge: &mut Knowledge) -> Result<Image> {
         let home = self.home();
         image.write(&home.data())?;
@@ -287,7 +287,7 @@ impl<'a> Lane<'a> {
         let counters = counters(product, home, &servers);
         let mut member = self.hosts.start(product, home, &servers, lines)?;
         let outcome = knowledge.lead(&leader, &servers.lines, stretch, counters, || member.look());
-        // Drop the simulated leader first. Otherwise, the server would wait for its replies before stopping.
+        // Disconnect the simulated leader first, or the server would delay its shutdown to wait for the leader.
         drop(leader);
         let ended = member.end();
         outcome.and(ended)
@@ -347,7 +347,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns the parameters for checking a server's tree. How many false mismatches to allow depends on its data.
+/// Returns the settings for the digest check. They allow for the spurious mismatches that Java reports on some data.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,

@@ -76,7 +76,7 @@ impl Leader {
         Ok(self.listener.local_addr()?.port())
     }
 
-    /// Returns the `server.N` lines for `zoo.cfg`. The member under test uses the ports `member` and `member + 1`.
+    /// Returns the `server.N` lines for `zoo.cfg`. `member` is the first of the tested server's two consecutive ports.
     pub(super) fn servers(&self, member: u16) -> Result<String> {
         let [first, second] = self.voters.ports;
         let port = self.port()?;

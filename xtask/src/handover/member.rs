@@ -97,7 +97,7 @@ struct Host {
     said: Receiver<String>,
     /// Number of members started so far.
     members: usize,
-    /// Whether the most recently started member may still be running.
+    /// Whether the JVM failed to confirm that it had stopped its ZooKeeper server. Such a JVM is not reused.
     is_stuck: bool,
 }
 

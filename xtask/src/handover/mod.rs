@@ -1,11 +1,11 @@
 //! `cargo xtask handover`: checks that zebu and every Java release can start on a data directory that another server
 //! left behind in a crash.
 //!
-//! One member of a three-server ensemble runs a [`scenarios::Scenario`] under `strace`. The trace is replayed to
-//! compute the files that a crash at each system call would leave ([`record`], [`files`]). Zebu and the Java releases
-//! then start on those files, one after the other, in every order. The other two members are simulated ([`leader`],
-//! [`follower`], [`voters`]). They track what the member has acknowledged. After each start, they check its state,
-//! synchronize it, and verify its tree by digests ([`course`]). The possible failures are:
+//! The test ensemble has one real member and two simulated ones ([`leader`], [`follower`], [`voters`]). The real member
+//! runs under `strace` during a scripted test ([`scenarios::Scenario`]). The trace shows which files a crash at each
+//! system call would leave ([`record`], [`files`]). Zebu and the Java releases then start on those files, in every
+//! order. After each start, the simulated members check that no acknowledged data is lost. They also synchronize the
+//! real member and compare digests to verify its tree ([`course`]). The possible failures are:
 //!
 //! - `LOST`, `BROKEN PROMISE`: the member has lost acknowledged data;
 //! - `FALSE CLAIM`: the member claims to have the history of an epoch but does not, so it could win an election against
@@ -107,20 +107,20 @@ struct Plan {
     seed: u64,
 }
 
-/// Selects which servers are started, one after the other, on the data directory left by a crash.
+/// Selects the implementations (zebu or a Java release) to start in turn on the data directory after a crash.
 #[derive(Clone, Debug)]
 enum Then {
-    /// All possible server sequences of the given length.
+    /// Start this many servers in turn, trying every combination of implementations.
     Every(usize),
-    /// Two servers: zebu, then a random server. After a zebu crash: a random Java release, then zebu.
+    /// If Java crashed, start zebu and then any implementation. If zebu crashed, start any Java release and then zebu.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),
 }
 
 impl Then {
-    /// Returns the sequences of servers to try on the files left by `crashed`. After a Java crash, only sequences that
-    /// include zebu are generated.
+    /// Returns the startup orders to test, such as zebu followed by Java 3.9. `crashed` is the implementation that
+    /// crashed. Orders that would involve only Java servers are not generated.
     fn orders(&self, crashed: Product, random: &mut Random) -> Vec<Vec<Product>> {
         match self {
             Self::These(products) => vec![products.clone()],
@@ -140,7 +140,7 @@ impl Then {
 }
 
 impl Plan {
-    /// Returns the crashes to check, as selected by the command-line options, in their original order.
+    /// Filters the simulated crash points according to the command-line options. Preserves their order.
     fn choose(&self, crashes: &[Crash], random: &mut Random) -> Vec<Crash> {
         let wanted = |crash: &&Crash| self.call.is_none_or(|call| crash.call == call);
         let mut chosen: Vec<Crash> = crashes.iter().filter(wanted).cloned().collect();

@@ -27,11 +27,11 @@ pub(super) struct Crash {
 pub(super) struct Before {
     pub(super) disk: Disk,
     pub(super) promise: Promise,
-    /// Zxid of the last transaction that the member had acknowledged and that is also committed.
+    /// Zxid of the last committed transaction that the member has acknowledged.
     pub(super) common: i64,
 }
 
-/// Describes the traced server's connection to its simulated leader or follower, and what was agreed on it.
+/// The traced server's connection to its simulated leader or follower, and the epochs and zxids exchanged over it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leadership {
     /// The connection's remote port.
@@ -305,8 +305,8 @@ impl Player<'_> {
         match packet.kind {
             wire::ACKEPOCH => {
                 promise.accepted = epoch;
-                // After this packet, the leader may truncate the member's uncommitted transactions, so they may be
-                // missing after a crash.
+                // Once the member has sent `ACKEPOCH`, the leader may order it to discard uncommitted transactions.
+                // From here on, only committed transactions must survive a crash.
                 promise.last = self.before.common;
             }
             wire::ACK if packet.zxid & 0xffff_ffff == 0 => {

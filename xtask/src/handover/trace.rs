@@ -144,7 +144,7 @@ fn call(line: &str) -> Result<Option<Call>> {
         return Ok(None);
     };
     let result = result.split(' ').next().unwrap_or_default();
-    // A non-blocking `connect` returns an error while the connection is being established. Treat it as successful.
+    // A non-blocking `connect` returns `EINPROGRESS` while it is still connecting. Count such a call as successful.
     let is_under_way = name == "connect" && line.ends_with("(Operation now in progress)");
     let Some(result) = result.parse().ok().filter(|result| *result >= 0 || is_under_way) else {
         return Ok(None);

@@ -61,7 +61,7 @@ pub(super) struct Voters {
 struct Shared {
     has_ended: AtomicBool,
     vote: Mutex<Option<Vote>>,
-    /// Open connections, which are closed together with the ports.
+    /// Accepted election connections, kept so that they can be shut down when `Voters` is dropped.
     connections: Mutex<Vec<TcpStream>>,
 }
 
@@ -89,7 +89,7 @@ impl Voters {
         Ok(opened)
     }
 
-    /// Returns the member's first vote for itself, or `None` if it has not sent one.
+    /// Returns the first vote in which the member proposed itself as leader, or `None` if there is none yet.
     pub(super) fn vote(&self) -> Option<Vote> {
         *self.shared.vote.lock().unwrap_or_else(PoisonError::into_inner)
     }

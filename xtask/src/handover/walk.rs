@@ -32,8 +32,8 @@ const LINES: [&[&str]; 2] = [
     ],
 ];
 
-/// Starts randomly chosen servers on one data directory, one after the other, and crashes each. `seed` determines the
-/// choices. A run counts toward the result only if the server is zebu, or if zebu's crash left the files.
+/// Repeatedly starts and crashes a server on one data directory, choosing zebu or Java at random from `seed`. A run is
+/// scored only if it involves zebu: either zebu is running, or zebu was the last to modify the directory.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -58,14 +58,14 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                     product.name(),
                     image.listing()
                 ));
-                // Remember which server left the current files. A run that changed nothing does not count.
+                // Record this server as the last writer of the data directory, unless its run changed nothing.
                 if image != found || knowledge.promise != promise {
                     crashed = Some(product);
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // A Java server failed on files that zebu did not leave, which says nothing about zebu. Try the next server
-            // on the same files.
+            // Ignore this failure: the server is Java, and zebu was not the last to write the data directory. Try the
+            // next server on the same files.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)
@@ -116,8 +116,8 @@ fn live(
     let mut after = knowledge.clone();
     let crashes = lane.record(lines, product, &home, &mut after, stretch)?;
     fs::remove_dir_all(&home.folder)?;
-    // For Java ZooKeeper 3.8.0, test only the last crash point. That release acknowledges the leader's history before
-    // writing it to disk, so earlier crashes may lose acknowledged data.
+    // Crash Java ZooKeeper 3.8.0 only at the end of its run. That release acknowledges the leader's history before
+    // writing it to disk, so a crash in mid-run could lose acknowledged data.
     let is_true = product != Product::Java(JavaVersion::Debian38);
     let crash = if is_true {
         random.pick(&crashes)

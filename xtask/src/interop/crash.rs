@@ -210,7 +210,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
     }
 }
 
-/// A self-test that damages a log, restarts the server, and returns the error that revealed the damage.
+/// A self-test function. It damages a transaction log, restarts the server and returns the resulting error message.
 type Plant = fn(Life) -> Result<String>;
 
 /// Verifies that the test would notice lost data, by damaging zebu's transaction log and expecting an error.

@@ -53,7 +53,7 @@ enum End {
 }
 use End::{Kill, Stop, Tear};
 
-/// A series of servers that take turns on one data directory.
+/// A test case in which zebu and Java servers run one after another on the same data directory.
 #[derive(Clone, Copy, Debug)]
 struct Chain {
     name: &'static str,
@@ -195,7 +195,7 @@ struct Check {
     complaint: Option<String>,
 }
 
-/// The data that one server found at startup, and the files and sessions that it left for the next server.
+/// The record of one server's run: its tree at startup, and the state of the data directory after it exited.
 #[derive(Debug)]
 struct Hop {
     name: String,
@@ -423,7 +423,7 @@ fn first_zxid(name: &str) -> u64 {
     u64::from_str_radix(number, 16).unwrap_or(0)
 }
 
-/// Checks the sessions stored on disk (`left`). Reports one that is missing, has a wrong timeout, or has ended.
+/// Checks the sessions in `left`, a data directory dump. Reports a lost session, a stale session or a wrong timeout.
 fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
     let found = left.sessions()?;
     for (id, timeout_ms) in &hop.alive {

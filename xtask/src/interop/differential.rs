@@ -47,7 +47,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     let drivers = drivers::build_all(context)?;
     let folder = context.workspace().logs().join("differential");
     let products: Vec<Product> = REFERENCES.into_iter().map(Product::Java).chain([SUBJECT]).collect();
-    // The products are tested in parallel, because the drivers spend most of their time waiting.
+    // Test zebu and the Java releases in parallel, because the client programs spend most of their time waiting.
     let answers = side_by_side(products.len(), &products, |_, product| {
         ask(context, &drivers, *product, &folder)
     });

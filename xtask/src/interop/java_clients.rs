@@ -326,7 +326,7 @@ fn classes(workspace: &Workspace) -> PathBuf {
     workspace.interop_target("java-clients").join("classes")
 }
 
-/// Returns the class path. The classes that replace the suites' in-process servers come first.
+/// Returns the class path. Our classes come first, to override the test helpers that would run servers in-process.
 fn class_path(workspace: &Workspace) -> Result<OsString> {
     std::env::join_paths([classes(workspace), libraries(workspace).join("*")]).context("a folder's path holds a colon")
 }

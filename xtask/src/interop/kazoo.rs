@@ -235,12 +235,12 @@ fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
     jobs
 }
 
-/// Settings shared by all pytest runs against one product.
+/// Settings shared by all pytest runs against one server implementation.
 struct Stage {
     /// KDC for the Kerberos tests. This field precedes `dir`, so that the KDC stops before its folder is removed.
     _kdc: Kdc,
-    /// Temporary folder for all files that the pytest runs create. Its path must be short, because it appears in the
-    /// servers' output.
+    /// Temporary folder for all files that the pytest runs create. Servers print this path, so a short one is used to
+    /// keep their output brief.
     dir: tempfile::TempDir,
     /// kazoo's test folder.
     tests: PathBuf,
@@ -412,7 +412,7 @@ fn path_with(source: &Path) -> Result<OsString> {
     std::env::join_paths(folders).context("a folder of the search path holds a colon")
 }
 
-/// Returns the path of the real `java` command. On the tests' `PATH`, the suite's replacement comes first.
+/// Returns the path of the real `java` executable. The tests need it because a wrapper shadows `java` on their `PATH`.
 fn java_program() -> Result<PathBuf> {
     let path = std::env::var_os("PATH").context("PATH is not set")?;
     let mut programs = std::env::split_paths(&path).map(|folder| folder.join("java"));

@@ -17,7 +17,7 @@ const PRODUCTS: [Product; 2] = [Product::Zebu, Product::Java(JavaVersion::Maven3
 
 const REALM: &str = "EXAMPLE.COM";
 const SERVICE: &str = "zookeeper/localhost";
-/// Principal for a service that is registered with the KDC but has no server.
+/// A second service principal, used to check that a server refuses tickets issued for another service.
 const OTHER_SERVICE: &str = "other/localhost";
 const CLIENT: &str = "bob";
 

@@ -48,7 +48,7 @@ pub fn install(context: &Context) -> Result<()> {
     programs::install_c_library(context)
 }
 
-/// A round of tests: every program that supports the authentication method connects with the same credentials.
+/// One set of TLS or SASL credentials, to be tried with every client program that supports that method.
 struct Round {
     what: &'static str,
     method: Method,

@@ -30,8 +30,8 @@ const SHOWN: usize = 5;
 /// Node excluded from the comparison, because its data comes from each server's own configuration.
 const OWN: &str = "/zookeeper/config";
 
-/// Stops the clients and checks that all servers have the same data, in memory and on disk. The data must also match
-/// the clients' records. `open` is the number of clients that keep their sessions. Returns any problems.
+/// Ends the load and returns any problems found. All servers must have the same data, in memory and on disk, and it
+/// must match what the clients recorded. The first `open` clients stop without closing their sessions.
 ///
 /// # Errors
 /// When a member does not reply, or its data directory cannot be loaded.
@@ -69,8 +69,8 @@ pub(super) fn conclude(
 /// Each Java member's digest mismatch count since startup. A mismatch means that the member's tree differed from the
 /// leader's.
 ///
-/// The count may grow only when a Java member joins a Java leader. That leader sends a snapshot of a changing tree, and
-/// then replays changes already in the snapshot. The learner counts mismatches until it has caught up.
+/// New mismatches are tolerated only when a Java member joins a Java leader. Such a leader sends its snapshot while
+/// writes continue, so some changes arrive twice. The joining member counts mismatches until it has caught up.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     counts: BTreeMap<u8, i64>,
@@ -79,7 +79,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Starts tracking digest mismatches. Set `masters` if followers serve observers (`observerMasterPort`).
+    /// Creates a tracker for digest mismatches. `masters` is true if observers may sync from followers, not the leader.
     pub(super) fn new(masters: bool) -> Self {
         Self {
             masters,
@@ -107,8 +107,8 @@ impl Digests {
         self.look(ensemble, |member, count| last.get(&member.sid()) != Some(&count))
     }
 
-    /// Reads the current mismatch count of every Java member. Returns a fault for each member whose count is missing,
-    /// or wrong according to `is_wrong`.
+    /// Records how many digest mismatches each Java member reports. Returns an error message for each member that
+    /// reports no count, or whose count is rejected by the `is_wrong` callback.
     fn look(&mut self, ensemble: &Ensemble, is_wrong: impl Fn(&Member, i64) -> bool) -> Vec<String> {
         let mut faults = Vec::new();
         for member in ensemble
@@ -146,9 +146,9 @@ pub(super) fn counter(answer: &str, name: &str) -> Option<i64> {
     })
 }
 
-/// Stops all members and compares the data on their disks, as loaded by Java: nodes (including data that no client
-/// sees), sessions, owners of ephemeral nodes, containers, TTLs, the last zxid, and the digest, both as stored and as
-/// recomputed. The sessions in `open` must exist on every disk.
+/// Stops all members, loads their data directories with Java ZooKeeper and compares the results. The comparison covers
+/// nodes and their internal fields, sessions, ephemeral owners, containers, TTLs and the last zxid. It also covers the
+/// stored digest and a freshly computed one. The sessions in `open` must exist in every data directory.
 ///
 /// # Errors
 /// When a member cannot be stopped, or its data directory cannot be loaded.
@@ -180,8 +180,8 @@ pub(super) fn on_disk(
     let dumps = loader.dump(context, JavaVersion::Maven39, properties, &directories)?;
     let mut faults = Vec::new();
     let (mut names, mut cleaned) = (Vec::new(), Vec::new());
-    // Ignore temporary digest mismatches if a Java server may have been the leader. Java leaders send a tree that is
-    // still changing, and any follower, zebu or Java, may have stored that tree as a snapshot.
+    // Ignore temporary digest mismatches if any member runs Java, because that member may have led. A Java leader sends
+    // its tree while writes continue, and any follower, even zebu, may have saved that inconsistent snapshot.
     let java_may_have_led = ensemble
         .members()
         .iter()

@@ -80,8 +80,8 @@ impl Span {
         (self.begin_ns..=self.end_ns).contains(&time_ns)
     }
 
-    /// Returns the longest gap between consecutive timestamps in `times`, considering only gaps that end within the
-    /// span. `times` must be sorted.
+    /// Returns the longest gap between consecutive timestamps in `times`, which must be sorted. A gap counts only if it
+    /// ends between `begin_ns` and `end_ns`.
     fn longest_gap(&self, times: &[u64]) -> Duration {
         let pairs = times.windows(2).filter(|pair| self.contains(pair[1]));
         Duration::from_nanos(pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or(0))

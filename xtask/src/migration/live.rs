@@ -208,8 +208,8 @@ impl Way<'_> {
     }
 }
 
-/// Prints a table showing how each step affected clients. Returns a fault for each step that interrupted writes for too
-/// long.
+/// Prints a table of how each migration step affected clients. Returns an error message for each step that blocked
+/// writes for too long.
 fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
     let rows: Vec<_> = steps
         .iter()

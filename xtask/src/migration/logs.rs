@@ -165,8 +165,8 @@ const FOLLOWS: &str = "Successfully connected to leader, using address: ";
 /// transaction log may then contain duplicate transactions, in any order.
 const FAILED_OVER_COMMIT: &str = "\"pif\" is null";
 
-/// Returns a fault for each Java member that failed to join a zebu leader because a commit arrived too early. A zebu
-/// leader must never cause this. The check is valid only if no member has switched between zebu and Java.
+/// Checks that no zebu leader sent a commit so early that a Java member failed to join. Returns an error message for
+/// each affected member. The check is valid only if no member has switched between zebu and Java.
 pub(super) fn failed_over_commits(members: &[Member]) -> Vec<String> {
     let zebu = members.iter().filter(|member| member.program() == Product::Zebu);
     let leaders: Vec<String> = zebu.map(|member| member.quorum().to_string()).collect();

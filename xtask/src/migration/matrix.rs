@@ -261,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Tests that wipe followers check snapshot transfers between zebu and Java, so the leader must stay. If a
-            // follower took over, the leader and the remaining follower would both be zebu or both be Java.
+            // Do not kill the leader if this test erases the followers' data. The point is to send snapshots between
+            // zebu and Java. After a failover, the new leader and the other follower would run the same implementation.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // Zero rounds of kills, because the `migration` step already tests crashes with these three servers.
+        // No server is killed in this case, because the `migration` step already tests crashes with this ensemble.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),
@@ -164,9 +164,9 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
     run_cases(context, &cases)
 }
 
-/// The `secure-ensembles` step: tests mixed ensembles with TLS and SASL between the members. Some have a zebu leader
-/// and some a Java leader, and each server is killed once. Another ensemble switches from no authentication to
-/// mandatory SASL while serving clients.
+/// The `secure-ensembles` step: tests TLS and SASL between zebu and Java members of an ensemble. The test cases cover
+/// both zebu and Java leaders, and they kill and restart each member once. A separate test case moves an ensemble from
+/// no authentication to mandatory SASL while it serves clients.
 ///
 /// # Errors
 /// See [`step`].
@@ -222,8 +222,8 @@ fn run_parts(context: &Context, parts: &[Part<'_>]) -> Tally {
     tallies.into_iter().fold(Tally::default(), Tally::plus)
 }
 
-/// Runs a test case in a temporary folder and returns one pass or one failure. The test case fails if `run` returns an
-/// error or any problem. The folder is then kept for inspection.
+/// Runs one test case in a temporary folder and counts it as passed or failed. It passes if `run` returns an empty list
+/// of problems. After a failure, the folder is kept for inspection.
 fn run_case(context: &Context, name: &str, run: impl FnOnce(&Path) -> Result<Vec<String>>) -> Tally {
     let dir = match tempfile::tempdir() {
         Ok(dir) => dir,

@@ -26,10 +26,10 @@ const CREATE_SESSION: i32 = -10;
 const CLOSE_SESSION: i32 = -11;
 const UNKNOWN: i32 = 4711;
 
-/// Sends each member requests that no client library would send. `leader` says whether zebu or Java leads.
+/// Sends each member requests that no client library would send. `leader` is the implementation that the leader runs.
 ///
 /// # Errors
-/// When another client is affected, or a server carries out a request that it must reject.
+/// When a well-behaved client's request fails, or a server carries out a request that it must reject.
 pub(super) fn visit(ensemble: &Ensemble, leader: Product) -> Result<()> {
     let mut session = Session::open_within(ensemble.members()[0].client(), SESSION_MS, PATIENCE)?;
     session.must(&Op::create(ROOT, ""))?;
@@ -38,8 +38,8 @@ pub(super) fn visit(ensemble: &Ensemble, leader: Product) -> Result<()> {
     write_by_left_connections(ensemble)
 }
 
-/// Sends invalid requests and checks that other clients stay connected. A follower would disconnect all its clients if
-/// such a request broke its connection to the leader. The sender itself is allowed to be disconnected.
+/// Checks that an invalid request disconnects no client other than its sender. The risk is that forwarding the request
+/// breaks a follower's connection to the leader. The follower would then drop all its clients.
 fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     let path = [&[0, 0, 0, 2][..], b"/x", &[0xff; 4]].concat();
     let requests = [
@@ -58,8 +58,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let program = member.program();
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
-        // A Java 3.9 leader that cannot parse a request reuses the previous zxid and then stops committing, even in
-        // Java-only ensembles. Java followers forward such requests; zebu followers do not.
+        // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
+        // Java followers forward the request unchecked, so skip it on Java members. Zebu followers do not forward it.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;

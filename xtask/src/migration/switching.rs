@@ -22,7 +22,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Number of requests that clients must complete before the next server is restarted.
 const REQUESTS: u64 = 100;
 
-/// Switches an ensemble of the given servers to mandatory SASL while clients are using it. Returns the faults found.
+/// Starts an ensemble of `programs` and switches it to mandatory SASL under client load. Returns any problems found.
 ///
 /// # Errors
 /// When the ensemble does not start serving clients, or clients make no progress.

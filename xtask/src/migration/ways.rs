@@ -34,7 +34,7 @@ enum Way {
     Trunc,
 }
 
-/// The programs that the leader and the learner run.
+/// A test case: the implementations (zebu or a Java release) of the leader and the learner.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Case {
     /// The leader's program.
@@ -43,8 +43,8 @@ pub(super) struct Case {
     pub(super) learner: Product,
 }
 
-/// Returns the test cases for these Java releases: zebu leaders with Java learners, and Java leaders with zebu
-/// learners.
+/// Returns two test cases for each Java release in `versions`. In one, zebu is the leader and Java is the learner. In
+/// the other, the roles are reversed.
 pub(super) fn all(versions: &[JavaVersion]) -> Vec<Case> {
     let both = |version: &JavaVersion| {
         let java = Product::Java(*version);
@@ -94,7 +94,7 @@ struct Course<'a> {
     ensemble: Ensemble,
     digests: Digests,
     faults: Vec<String>,
-    /// Number of nodes created directly below the root so far. The newest node is named after this count.
+    /// Number of batches of writes so far. Each batch gets its own top-level node: `/1`, `/2` and so on.
     writes: u32,
 }
 
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Checks that the leader synchronizes the learner with `way` (DIFF, SNAP or TRUNC). First, `happen` must stop the
-    /// learner and prepare the scenario. Then clients write through the members in `others`. Finally, the learner is
-    /// restarted, and its log must show the expected kind of synchronization.
+    /// Checks that a restarted learner is synchronized by the expected method, `way` (DIFF, SNAP or TRUNC). The
+    /// `happen` callback must set up the scenario and leave the learner stopped. Before the restart, clients write
+    /// through the members listed in `others`. The learner's log shows which method was used.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -157,8 +157,8 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Makes the current leader, [`LEARNER`], log a transaction that no other member receives. Then kills every member
-    /// and restarts all but [`LEARNER`].
+    /// Gives the future learner a transaction that no other member has. That server, [`LEARNER`], must currently be the
+    /// leader. Afterwards, kills all three members and restarts the other two.
     fn lead_alone(&mut self) -> Result<()> {
         let mut session = Session::open(self.ensemble.members()[LEARNER].client(), SESSION_MS)?;
         // Pause the other members, so that they do not read the transaction. When they are killed later, the kernel
@@ -269,7 +269,7 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Recognize zebu's log lines by their `key=value` fields, which differ for each relevant message.
+        // Match zebu's log lines by field names, not by wording. For example, `to=` in a warning marks a truncation.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
             let trunc = has(&["WARN", " to=0x"]);

@@ -69,8 +69,8 @@ const EDGES: [(&str, &[&str]); 18] = [
     ("xtask", &["zebu-testkit"]),
 ];
 
-/// Returns the dependencies that `EDGES` does not allow, including those used only by tests. A test that needs a
-/// forbidden dependency should move to the crate that it depends on.
+/// Returns the dependencies that `EDGES` does not allow, including test-only ones. If a test in crate A needs crate B
+/// and that dependency is forbidden, move the test to B.
 fn forbidden_edges(packages: &[Package]) -> Vec<String> {
     let mut findings = Vec::new();
     for package in packages {
@@ -147,7 +147,7 @@ fn the_architecture_names_every_crate_folder() {
     let mut findings = Vec::new();
     for package in tree::packages() {
         let path = package.folder.strip_prefix(tree::root()).unwrap();
-        // `ARCHITECTURE.md` refers to a package in `crates` by its subfolder, and to others by their top folder.
+        // The name to look for is the first folder in the path, not counting `crates`: `crates/a/b` gives `a`.
         let path = path.strip_prefix("crates").unwrap_or(path);
         let folder = path.components().next().unwrap().as_os_str().to_str().unwrap();
         let named = [format!("`{folder}`"), format!("`{folder}/`"), format!("/{folder}")];

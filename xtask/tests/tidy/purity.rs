@@ -180,8 +180,8 @@ fn find_std(tokens: TokenStream, lines: &mut Vec<usize>) {
     }
 }
 
-/// Removes test-only items. Conditions such as `feature = "std"` stay in the code, which is harmless because
-/// [`find_std`] ignores string literals.
+/// Removes test-only items before the search for uses of `std`. Attributes such as `#[cfg(feature = "std")]` need not
+/// be removed, because [`find_std`] ignores string literals.
 struct WithoutTests;
 
 impl VisitMut for WithoutTests {

@@ -51,7 +51,7 @@ fn text_of(file: &std::path::Path) -> Option<String> {
 fn lines_with(needles: &[&str]) -> Vec<String> {
     let mut findings = Vec::new();
     for file in tree::files() {
-        // Skip cargo's lock files, because cargo writes the name of its registry to them.
+        // Skip `Cargo.lock`. Cargo writes its registry's URL there, which would fail the check for registry hosts.
         if file.file_name().is_some_and(|name| name == "Cargo.lock") {
             continue;
         }

@@ -186,8 +186,8 @@ fn differences(wanted: &Tree, clients: &[SocketAddr]) -> Result<Vec<String>> {
     Ok(faults)
 }
 
-/// Returns a fault for each member that has counted digest mismatches. A mismatch means that the member's tree differed
-/// from the leader's.
+/// Returns an error message for each member that reports digest mismatches. A mismatch means that the member's tree
+/// differed from the leader's.
 fn mismatches(clients: &[SocketAddr]) -> Result<Vec<String>> {
     let mut faults = Vec::new();
     for client in clients {

@@ -15,7 +15,7 @@ use crate::context::{Context, Tally};
 use super::life::{Life, Setup};
 use super::random;
 
-/// A configuration with small files and many snapshots, so that every kind of system call occurs soon.
+/// A configuration with small log files and frequent snapshots, so that a short test reaches every file operation.
 const SETUP: Setup = Setup {
     name: "failing disk",
     lines: &["snapCount=300", "preAllocSize=16", "txnLogSizeLimitInKb=64"],
@@ -60,8 +60,8 @@ struct Fault {
 const SPACE: &str = "Free space on that disk";
 const DISK: &str = "Check the disk";
 
-/// The faults to test. The exit code is 11 for a log error, 10 for a snapshot error and 3 for a data directory error.
-/// Patterns such as `.log.` match files that are still being written, whose names have a temporary prefix.
+/// The disk faults to inject. Exit code 11 means a log error, 10 a snapshot error and 3 a data directory error. New
+/// files have a temporary name prefix at first. The path patterns `.log.` and `.snapshot.` match those names.
 const FAULTS: &[Fault] = &[
     Fault {
         name: "the disk is full when the log is written",
@@ -211,7 +211,7 @@ fn build(context: &Context) -> Result<PathBuf> {
     Ok(library)
 }
 
-/// Injects one fault, with the server under load before and after. Returns the server's error message.
+/// Tests one disk fault, with a normal round of client load before and after it. Returns the server's error message.
 fn fail(context: &Context, fault: &Fault, library: &std::path::Path, seed: u64, number: usize) -> Result<String> {
     let setup = if fault.file_bytes > 0 {
         &SETUP_WITHOUT_SNAPSHOTS

@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// The test damages a write that is followed by this many acknowledged writes. After losing them, the server must
-/// reject clients that have seen a later zxid. The restarted server uses up some zxids for opening and closing
-/// sessions, so with too few lost writes it would catch up and accept those clients.
+/// Number of acknowledged writes that must follow the log record that a test damages. A server that loses these writes
+/// must reject clients that have seen a newer zxid. If too few were lost, the zxids used for opening and closing
+/// sessions after the restart would close the gap, and the server would accept those clients.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -211,7 +211,7 @@ impl Life {
         self.judge().with_context(|| format!("round {round}"))
     }
 
-    /// Runs all clients, and kills or stops the server while they work.
+    /// Runs all clients, and kills or stops the server while they are sending requests.
     fn load_until(&mut self, end: End) -> Result<()> {
         // Choose how long to run the load. Short durations are the most likely, so that the server is often killed just
         // after it has started.
@@ -243,8 +243,8 @@ impl Life {
         Ok(())
     }
 
-    /// Restarts the server with `environment` and runs it under load until its disk fails. The server must exit with
-    /// one of `codes`, and its error message must contain `words`. Then restarts it normally and checks the data.
+    /// Tests a disk failure under load, injected through the variables in `environment`. The server must exit with one
+    /// of `codes` and log every string in `words`. Its data is then checked after a normal restart.
     pub(super) fn fail(&mut self, environment: &[(String, String)], codes: &[i32], words: &[&str]) -> Result<String> {
         if let Some(server) = self.server.take() {
             server.stop()?;
@@ -300,7 +300,7 @@ impl Life {
         let said = match expected {
             Expected::Serve(words) => {
                 self.start()?;
-                // Wait for the expected log message, because a server may answer a client before logging it.
+                // Poll for the expected message, because the server may start serving before it logs that line.
                 let process = self.server.as_mut().context("no server runs")?.process();
                 let log = process.log().to_owned();
                 let said = || {
@@ -438,9 +438,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Repeatedly kills the server under load until the newest log file holds an acknowledged write that can be damaged
-    /// for a test. If it were the last write in the file, the damage would look like a torn write. If it were the
-    /// first, the file would look empty. So it must be neither.
+    /// Finds an acknowledged write in the newest log file for a test to damage. Kills the server under load until there
+    /// is one in the middle of the file. Damage to the last record would look like a torn write, and damage to the
+    /// first would make the file look empty.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

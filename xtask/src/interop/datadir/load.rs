@@ -51,11 +51,11 @@ pub(super) struct Kept {
     pub(super) paths: Vec<String>,
 }
 
-/// Generates load for each server that uses a data directory, and tracks the sessions that must survive restarts.
+/// Generates client load for the successive servers on a data directory. Tracks which sessions must survive restarts.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     hop: u64,
-    /// Sessions that must still exist when other servers take over the data directory.
+    /// Sessions left open on purpose. The next server to start on the data directory must restore them.
     pub(super) kept: Vec<Kept>,
     /// Sessions that were closed or have expired. They must not reappear when another server loads the data.
     pub(super) over: BTreeSet<i64>,
@@ -131,7 +131,7 @@ impl Load {
 
     /// Closes a session that was opened before this server started. Its ephemeral nodes must disappear.
     fn close_an_earlier_session(&mut self, address: SocketAddr) -> Result<()> {
-        // Keep the newest three sessions, because they were opened on the current server.
+        // The last three entries in `kept` were opened on this server. If there are no others, there is none to close.
         if self.kept.len() <= LONG_MS.len() {
             return Ok(());
         }

@@ -48,7 +48,7 @@ struct Reasons {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Reason {
-    /// The only product that reports these metrics: `java` or `zebu`.
+    /// Which implementation reports these metrics: `java` or `zebu`.
     side: String,
     /// Metric names, or patterns in which `*` matches any string.
     names: Vec<String>,

@@ -48,8 +48,8 @@ const CALLS: &[Call] = &[
     ("zkServer.sh", "status CFG", ""),
 ];
 
-/// Configurations in which `zkServer.sh status` must find the client port. Each entry holds extra `zoo.cfg` lines, the
-/// contents of the dynamic configuration file, and `myid`. `DIR` is replaced with the directory of these files.
+/// Ways to configure the client port. `zkServer.sh status` must find the port in each case. The fields are: lines to
+/// add to `zoo.cfg`, the dynamic configuration file, and `myid`. `DIR` is a placeholder for the files' directory.
 const PLACES: &[(&str, &str, &str)] = &[
     ("server.1=localhost:1:2;PORT", "", "1"),
     ("server.1=localhost:1:2:participant;[::1]:PORT", "", "1"),

@@ -14,8 +14,8 @@ const DAYS: &str = "2";
 /// server formats names as Java does.
 const ORGANIZATION: &str = "/L=München/O=Acme, Inc.";
 
-/// A certificate authority and the certificates that it has issued. Its files are `ca.pem`, and `NAME.pem`, `NAME.key`
-/// and `NAME-both.pem` for each name.
+/// A certificate authority for tests. Its own certificate is `ca.pem`. Issuing a certificate for `server`, for example,
+/// creates `server.pem`, `server.key` and the combined file `server-both.pem`.
 #[derive(Debug)]
 pub(super) struct Authority<'a> {
     context: &'a Context,

@@ -1,4 +1,4 @@
-//! Builds the client programs and describes how to start them.
+//! Builds the client programs for the TLS and SASL tests, and provides their command lines.
 
 use std::ffi::OsString;
 use std::fs;

@@ -34,7 +34,7 @@ const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
-/// Errors that zebu and Java log when a killed server restarts after it was removed from the ensemble.
+/// Errors that zebu and Java log when restarted as a server that is no longer in the ensemble. Expected in crash tests.
 const REFUSALS: [&str; 2] = [
     "it has left the ensemble or has not joined it yet",
     "not in the peer list",
@@ -360,14 +360,14 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's index. The remaining members are numbered first, then the servers in `leavers`.
+    /// Returns the leader's position in a list of the ensemble's members followed by the departing servers, `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)
     }
 
-    /// Waits until every member has stored the same server list and serves it to clients. The list must contain the
-    /// expected servers and be newer than the previous one.
+    /// Waits until all members agree on a new server list that contains the `expected` servers. Checks both the copy on
+    /// each member's disk and the copy that clients read.
     fn agree(&mut self, expected: &Entries, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         loop {

@@ -67,7 +67,7 @@ enum What {
     ControlCrashes,
 }
 
-/// A test case: which servers run zebu or Java, and whether to inject crashes.
+/// A test case. It specifies the implementation (zebu or Java) of each server, and whether to inject crashes.
 #[derive(Clone, Debug)]
 struct Case {
     /// Programs of the members.
