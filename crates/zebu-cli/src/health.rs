@@ -46,7 +46,7 @@ pub(crate) struct Health {
     protection: ProtectionOptions,
 }
 
-/// The question that a probe asks about a server.
+/// The kind of health check to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Question {
     /// Does the server serve clients, with a quorum and a working disk?

@@ -236,8 +236,8 @@ mod tests {
     /// The body of an empty snapshot: no sessions, no ACLs and no nodes.
     const EMPTY: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\x01/";
 
-    /// A data directory with snapshots of an empty tree and log files with no records. Each file's modification time
-    /// follows its zxid: zxid 5 gives five minutes after the Unix epoch.
+    /// A data directory for tests, filled with empty snapshots and empty log files. Each file's modification time is
+    /// computed from its zxid. For example, `log.5` is dated five minutes after the Unix epoch.
     struct Directory(tempfile::TempDir);
 
     impl Directory {

@@ -12,8 +12,9 @@ use tokio::time::{Sleep, sleep};
 /// connection would be reset, and the client could lose the response.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// A stream that fails if the client stops reading for too long. When the server closes its side, the stream discards
-/// everything that the client still sends.
+/// A wrapper that adds two safeguards to a client connection. First, a write times out if the client stops reading for
+/// too long. Second, shutting down the stream drains any remaining input. Unread input would cause a connection reset,
+/// and the client could lose the response.
 pub(crate) struct Paced<S> {
     stream: S,
     /// How long a write may stay blocked.

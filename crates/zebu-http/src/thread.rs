@@ -21,7 +21,7 @@ const BLOCKING_THREAD_IDLE: Duration = Duration::from_secs(10);
 /// A thread that serves HTTP ports. Dropping this value closes all ports and connections. It then waits for the thread,
 /// and for any blocking tasks that request handlers have started.
 pub struct HttpThread {
-    /// Sends new ports to the thread. `None` after the thread has been asked to stop.
+    /// Channel for handing new listening sockets to the thread. `None` after the thread has been asked to stop.
     ports: Option<mpsc::UnboundedSender<(Arc<Port>, tokio::net::TcpListener)>>,
     handle: Handle,
     thread: Option<JoinHandle<()>>,

@@ -10,7 +10,7 @@ use zebu_zab::LearnerId;
 pub(crate) enum AskedBy {
     /// A client of this server.
     Here,
-    /// A client that is connected to the given observer. That observer uses this server as its proxy for the leader.
+    /// A client of an observer that reaches the leader through this server.
     Observer(LearnerId),
 }
 
@@ -59,9 +59,9 @@ impl Asked {
         by
     }
 
-    /// Returns whether a REVALIDATE request for `session` is still pending on behalf of a local client. Call this right
-    /// after handling a reply from the leader. `true` then means that the client has reconnected and caused a second
-    /// request.
+    /// Returns whether a client of this server has sent another request to resume `session`, which the leader has not
+    /// answered yet. This happens if the client reconnects while its first request is pending. Call this right after
+    /// handling the leader's answer to a REVALIDATE request for `session`.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

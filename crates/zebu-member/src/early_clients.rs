@@ -14,8 +14,8 @@ use zebu_proto::Millis;
 /// disconnects them so that they try other servers.
 const PATIENCE_MS: u64 = 1000;
 
-/// The clients that connected while there was no leader, and the time at which they are disconnected if there is still
-/// none.
+/// Clients that connected while there was no leader. They wait until a leader is found, and are disconnected if that
+/// takes too long.
 pub(crate) struct EarlyClients<C> {
     waiting: BTreeMap<ConnId, (C, PendingConnect)>,
     until: Millis,
@@ -41,8 +41,7 @@ impl<C: Connection> EarlyClients<C> {
         (!self.waiting.is_empty()).then_some(self.until)
     }
 
-    /// Keeps a client waiting until there is a leader. Returns `false` if the server has already been without a leader
-    /// for too long.
+    /// Adds a client to the waiting list. Returns `false`, without adding the client, if the waiting period is over.
     pub(crate) fn add(&mut self, conn: &C, request: &PendingConnect, now: Millis) -> bool {
         let may_wait = now < self.until;
         if may_wait {

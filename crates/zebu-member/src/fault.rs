@@ -3,7 +3,7 @@
 /// A fault that the simulator can inject into a member. Faults can be injected only with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// A leader that was stalled steps down without first proposing the transactions that it has already created.
+    /// Injected bug: after a stall, a leader steps down without proposing the transactions that it has already created.
     ProposesLate,
     /// A leader answers a `sync` request before a quorum has confirmed that it is still the leader.
     AnswersSyncUnconfirmed,
@@ -12,15 +12,15 @@ pub enum Fault {
     RevalidatesEarly,
     /// A leader accepts requests from learners while it is handing over its leadership.
     TakesRequestsAtTheEnd,
-    /// An observer that writes no transaction log votes or becomes leader, even though some of its transactions exist
-    /// only in memory.
+    /// Injected bug: a former observer votes or becomes leader while some of its transactions exist only in memory.
+    /// This affects observers that run without a transaction log.
     VouchesForMemory,
     /// A leader that steps down closes its connections before it has sent the last commits.
     EndsLinksUnflushed,
-    /// A leader disconnects followers and observers that take a long time to download a full copy of the tree.
+    /// Injected bug: a leader disconnects a follower or observer that is slow to download the tree, even though the
+    /// download is making progress.
     IgnoresTransfers,
-    /// A follower forwards a delayed write from an observer to the leader, although the client that sent it has already
-    /// moved to another server.
+    /// Injected bug: a follower forwards an observer's write although the client has already moved to another server.
     PassesOnLateWrites,
     /// An observer that has not been logging becomes a voter and resumes logging, which leaves a gap in its log.
     LogsAfterGap,
@@ -37,6 +37,6 @@ pub enum Fault {
     /// A server discards a proposed ensemble configuration that is not in its log, but does not revert to the newest
     /// configuration that it has logged.
     ForgetsLoggedConfig,
-    /// A follower always sets its next wake-up time to now, even if it has no work to do.
+    /// Injected bug: an idle follower spins, because it always asks to be woken up immediately.
     WakesForNothing,
 }

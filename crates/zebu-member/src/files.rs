@@ -9,8 +9,8 @@ use crate::member::Member;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
-    /// Returns whether the in-memory tree can be fully restored from disk once all pending log writes are durable. If
-    /// not, any snapshot in progress must be abandoned.
+    /// Returns whether the files on disk, together with the pending log writes, are enough to rebuild the in-memory
+    /// tree. If this returns `false`, the caller must abandon any snapshot that it is writing.
     pub const fn has_complete_log(&self) -> bool {
         self.node.is_from_disk() && !self.is_disk_behind
     }
@@ -32,8 +32,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // Some transactions existed only in memory, so `out.reload()` above has discarded them. The data on disk
-            // may belong to an older epoch, so read the epoch from disk too.
+            // The reload has dropped the transactions that existed only in memory. The remaining data may belong to an
+            // older epoch, so reload the epoch as well.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }
@@ -46,8 +46,8 @@ impl<O: Outside> Member<O> {
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
-            // This server may have lost data. Record that on disk first, because the data directory will look complete
-            // once the tree is installed.
+            // This server may have lost data. Save a marker for that before writing the leader's snapshot to disk.
+            // Without the marker, the data directory would look complete after a restart.
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();

@@ -216,17 +216,17 @@ impl<O: Outside> Member<O> {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
-            // Step down instead of acknowledging the sync with the leader. A reconfiguration is making this observer a
-            // voter, so its acknowledgement would count towards the quorum. But some of its transactions exist only in
-            // memory, and would be lost in a crash.
+            // A reconfiguration is turning this observer into a voter, so its acknowledgement would count towards the
+            // quorum. But some of its transactions exist only in memory, and a crash would lose them. Disconnect from
+            // the leader instead of acknowledging.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down("it is to vote, and its disk lacks a part of the history", effects);
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
-                // Do not save the epoch if some transactions exist only in memory. After a restart, the saved epoch
-                // would wrongly imply that this server still has all the transactions that it received from the leader.
+                // Saving the epoch declares that the disk holds every transaction received from the leader so far. The
+                // server relies on that after a restart. So skip the save while some transactions exist only in memory.
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
@@ -344,10 +344,12 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // Ignore this reply: the client has reconnected, and must wait for the reply to its second REVALIDATE
-            // request. If the client were admitted now, its writes could overtake that request on the way to the
-            // leader. The client might have moved to another server by the time they arrive. The leader would then
-            // mistake these stale writes for new ones.
+            // The client has reconnected, so this server has sent the leader a newer REVALIDATE request. Ignore this
+            // reply and wait for the newer one.
+            //
+            // Admitting the client now would be unsafe. Its writes could reach the leader before the newer request
+            // does. If the client had moved to another server by then, the leader would accept those stale writes as
+            // new.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()

@@ -91,7 +91,7 @@ pub struct Member<O: Outside> {
     pub(crate) master: Master,
     /// Id of the most recent connection to a leader.
     pub(crate) connections: u64,
-    /// Set while the server is shutting down, during which it takes no part in elections.
+    /// Set while the server is shutting down. The server takes no part in elections during shutdown.
     pub(crate) ending: Option<Ending>,
     /// Whether any client has connected, disconnected or sent a request since the last call to `Member::turn`.
     hears_clients: bool,
@@ -108,8 +108,8 @@ pub(crate) struct Ending {
     /// During shutdown, a follower or observer keeps processing the leader's messages so that it can answer its
     /// clients' pending requests. It stops at this deadline, even if some clients are still waiting.
     leaves_by: Millis,
-    /// Whether this learner has begun to ignore its leader as part of shutting down. It then receives no more
-    /// transactions to log.
+    /// Whether this follower or observer has stopped processing the leader's messages. This lets shutdown finish,
+    /// because no new transactions need to be logged.
     pub(crate) has_left: bool,
 }
 
@@ -292,9 +292,8 @@ impl<O: Outside> Member<O> {
         out.host().forget_watches(conn);
     }
 
-    /// Passes one step of a snapshot restore, which replaces the current tree, to [`Node::restore`]. A leader that is
-    /// handing over its leadership refuses every step except `RestoreStep::End`, because it may step down before the
-    /// step completes.
+    /// Performs one step of restoring the tree from a snapshot. See [`Node::restore`]. During a leadership handover,
+    /// only `RestoreStep::End` is accepted, because the leader might step down before any other step completes.
     pub fn restore(&mut self, out: &mut O, step: RestoreStep, now: Now) -> Option<Zxid> {
         let is_handing_over = self.peer.as_leader().is_some_and(Leader::is_handing_over);
         if is_handing_over && !matches!(step, RestoreStep::End) {
@@ -431,8 +430,8 @@ impl<O: Outside> Member<O> {
             self.note_transfers(out, now);
             self.turn_early_clients_away(out, now);
             self.read_only_if_due(out, now);
-            // After a long stall, a leader may discover in this call that it has lost its leadership. Doing this first
-            // keeps the code below from expiring sessions in that case.
+            // Check the replication timeouts before expiring sessions. After a long stall, a leader may find that it
+            // has lost its leadership, and then it must not expire any sessions.
             self.ask_peer(out, Peer::tick)?;
         }
         #[cfg(feature = "faults")]
@@ -581,8 +580,8 @@ impl<O: Outside> Member<O> {
         let is_handing_over = leader.is_some_and(Leader::is_handing_over);
         let made_way = self.made_way_at.is_some_and(|at| now.since(at) < MAKE_WAY_INTERVAL_MS);
         let makes_way = has_follower && !made_way && self.node.role() == NodeRole::Leading;
-        // Keep accepting writes while leadership is being handed over, because the next leader may have enough disk
-        // space for them.
+        // The disk is nearly full, so refuse writes. The exception is a leadership handover, because the next leader
+        // may have enough disk space for them.
         self.node.refuse_writes(!is_handing_over && !makes_way);
         if makes_way {
             self.made_way_at = Some(now);
@@ -620,8 +619,8 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin_to_end(&mut self, out: &mut O) -> Result<(), Stopped> {
-        // Do nothing if shutdown has already begun. A learner that is shutting down may have started to discard the
-        // leader's messages. Resetting `has_left` would make it process later messages despite that gap.
+        // Never start the shutdown twice. A follower or observer may already be discarding the leader's messages.
+        // Starting again would make it resume processing them, with some messages missing.
         if self.ending.is_some() {
             return Ok(());
         }
@@ -640,8 +639,8 @@ impl<O: Outside> Member<O> {
     /// answered, or once the deadline for that has passed. Shutdown must wait until every received transaction is
     /// logged. If the learner kept receiving writes from other servers' clients, that wait might never end.
     fn leave_leader(&mut self, now: Millis) {
-        // Client events are delivered in batches. If any have arrived since the last call to `Member::turn`, more
-        // requests may be queued, and the learner still needs the leader to answer them.
+        // Stay with the leader if clients have been active since the last call to `Member::turn`. Client requests
+        // arrive in batches, so more may be queued. Answering those may require the leader.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;

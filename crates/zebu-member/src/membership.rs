@@ -28,9 +28,11 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Returns the ensemble configuration to revert to if the latest proposed change has been lost, for example through
-    /// log truncation. `last` is the zxid of this server's last transaction. The result is the newest configuration in
-    /// the remaining transactions, or `None` if no change was lost. Pass it to [`zebu_zab::Peer::config_logged`].
+    /// Returns the configuration to fall back to if the latest proposed reconfiguration is no longer in the log. This
+    /// can happen when the log is truncated. Returns `None` if no fallback is needed.
+    ///
+    /// `last` is the zxid of this server's last transaction. The result is the newest configuration up to that zxid.
+    /// Pass it to [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
@@ -112,7 +114,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns the membership in the form that a leader's `Node` uses to validate reconfiguration requests.
+    /// Returns the information that a leader needs to validate a reconfiguration request: the latest configuration,
+    /// whether a change is in progress, and which servers are in sync.
     pub(crate) fn membership(&self) -> Membership {
         let leader = self.peer.as_leader();
         let members = leader.map_or_else(|| self.peer.members(), Leader::members);

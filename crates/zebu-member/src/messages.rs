@@ -68,8 +68,8 @@ mod tests {
     fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // These pairs must not be merged: the earlier acknowledgement is for the initial sync (counter 0), there is a
-        // gap between the zxids, or the zxids are equal.
+        // Acknowledgements must not be merged in the next three cases. In the first, the earlier one is for the initial
+        // sync (counter 0). In the second, there is a gap between the zxids. In the third, the zxids are equal.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

@@ -76,10 +76,12 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Refuse the request if its session has moved to another server, or if clients are not allowed to send
-                // it. (Java observers forward such requests anyway.) The observer still expects an answer from the
-                // leader. So send a malformed multi request in place of the original: zebu and Java leaders both reject
-                // that with an error transaction.
+                // Replace an unacceptable request with a malformed multi request. The observer expects an answer from
+                // the leader, so the request cannot simply be dropped. Both zebu and Java leaders answer this multi
+                // with an error transaction.
+                //
+                // A request is unacceptable if its session has moved to another server, or if clients are not allowed
+                // to send it. Java observers do forward such requests.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

@@ -15,13 +15,13 @@ use crate::routes::Route;
 
 /// A member's disk, connections to other servers, and saved ensemble configurations.
 ///
-/// When a function that can fail with [`Stopped`] returns `Ok`, its effect is durable. Messages on one connection
-/// arrive in order, but delivery is not guaranteed.
+/// Disk writes are synchronous: once a method that can return [`Stopped`] has succeeded, its changes are durable.
+/// Messages on one connection arrive in order, but delivery is not guaranteed.
 pub trait Outside {
-    /// The type that provides access to the client connections, the committed tree and the transaction log.
+    /// The interface to this server's client connections, committed tree and transaction log.
     type Host: Host;
-    /// A tree that was received from the leader and is not installed on disk yet. The server and the simulator each
-    /// choose their own representation. The member keeps this value until it calls `install_tree`.
+    /// A copy of the leader's tree that has been received but not yet saved as this server's data. This crate only
+    /// holds the value until it calls `install_tree`. The real server and the simulator use different types for it.
     type ReceivedTree;
 
     /// Returns the `Host`, which provides access to the client connections, the committed tree and the transaction log.
@@ -208,7 +208,7 @@ pub enum Event<'a> {
         /// The reason.
         why: &'static str,
     },
-    /// This leader is proposing transactions to its learners.
+    /// This server, as leader, has just proposed these transactions.
     Proposed(&'a [Proposal]),
     /// A quorum has logged everything up to this transaction, so this leader commits it.
     Committed(Zxid),

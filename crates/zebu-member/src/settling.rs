@@ -12,8 +12,9 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time, in milliseconds, between two leadership handovers caused by a nearly full disk, if this server
-/// followed another leader in between. Otherwise the longer `MAKE_WAY_INTERVAL_MS` applies.
+/// A leader whose disk is nearly full hands over its leadership. This is the minimum time, in milliseconds, before it
+/// may do so again. If the server has not followed another leader since the handover, it must wait for the longer
+/// `MAKE_WAY_INTERVAL_MS` instead.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
@@ -57,8 +58,8 @@ impl<O: Outside> Member<O> {
         });
         let now = out.host().mono();
         if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
-            // Another server has been the leader since this server last handed over its leadership. So allow it to hand
-            // over again if its disk is nearly full.
+            // The last handover worked, because this server has since followed another leader. Allow a new handover in
+            // case this server is elected again with a nearly full disk.
             self.made_way_at = None;
         }
         self.duty = Duty::Settling(Settling {
@@ -182,8 +183,8 @@ impl<O: Outside> Member<O> {
         out.host().forget_all_watches();
     }
 
-    /// Starts serving the clients that were waiting for a leader, or closes their connections if this server is still
-    /// not serving clients.
+    /// Ends the wait for all clients that connected while there was no leader. If the server is now ready for clients,
+    /// handles their connect requests. Otherwise closes their connections.
     pub(crate) fn release_early_clients(&mut self, out: &mut O) {
         let now = out.host().now();
         let node = &mut self.node;

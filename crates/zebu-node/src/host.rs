@@ -80,18 +80,19 @@ pub trait Host {
     fn expired(&mut self, session: Expired);
 }
 
-/// Progress reported to the host after transactions have been applied.
+/// A summary of how far this server has got in applying transactions to its tree. The node passes it to its `Host`
+/// after applying transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// The value that `applied` had before the newly reported transactions were applied.
+    /// The zxid of the last transaction that was applied before this batch.
     pub before: Zxid,
     /// The most recently applied transaction.
     pub applied: Zxid,
     /// Number of transactions applied since startup.
     pub count: u64,
-    /// Whether a snapshot may be started now. This can be `true` even if an applied transaction is not yet durable in
-    /// the local log, which happens when faster servers commit it first. Such a snapshot must not be completed until
-    /// its last transaction is durable locally.
+    /// Whether a snapshot may be started now. The caller must not finish the snapshot until its last transaction is
+    /// durable in the local log. The tree can be ahead of that log, because a quorum of other servers may have logged a
+    /// transaction first.
     pub may_snapshot: bool,
     /// How many times this server's tree was found to differ from the leader's, and details of the most recent
     /// mismatch.

@@ -44,7 +44,8 @@ impl LogBatch {
         self.records_from(0, 0)
     }
 
-    /// Returns all transactions except the first `count`. `start` is the byte offset of the first one returned.
+    /// Returns the transactions from index `count` onwards. The caller must pass that transaction's offset within
+    /// `self.bytes` as `start`.
     fn records_from(&self, count: usize, mut start: usize) -> impl Iterator<Item = (Zxid, &[u8])> + '_ {
         self.ends[count..].iter().map(move |(zxid, end)| {
             let bytes = &self.bytes[start..*end];

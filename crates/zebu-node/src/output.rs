@@ -27,8 +27,8 @@ pub struct Rope {
 /// A position in a [`Rope`].
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    /// Number of chunks that the rope had when this position was saved, including chunks already removed from its
-    /// front.
+    /// Total number of chunks that had been added to the `Rope` buffer at this position. This includes chunks that have
+    /// been removed from the front.
     chunks: usize,
     /// Length of `Rope::tail`, the buffer that new output is appended to, when this position was saved.
     tail: usize,
@@ -188,8 +188,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // The bytes that were in `tail` at the time of `mark` have since moved into a chunk, which is the last one
-            // that this loop removes. Assigning every removed chunk to `tail` therefore brings those bytes back.
+            // Turn the removed chunk back into `tail`. Only the last iteration matters: its chunk starts with the bytes
+            // that `tail` held when the mark was taken.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

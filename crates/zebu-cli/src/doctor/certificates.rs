@@ -16,14 +16,14 @@ const DAY: u64 = 24 * 3600;
 /// Describes what a key store and its trust store are used for.
 #[derive(Clone, Copy)]
 struct Purpose {
-    /// Names the connections that the key store and trust store protect, for use in messages.
+    /// The other end of the TLS connections, as it appears in messages. Examples are "clients" and "other servers".
     name: &'static str,
     /// Consequence of a missing or invalid store.
     without: &'static str,
 }
 
 impl Purpose {
-    /// Creates a `Purpose` for mandatory stores, without which the server will not start.
+    /// Describes a key store and trust store that the server needs in order to start.
     const fn needed(name: &'static str) -> Self {
         let without = "the server does not start without this file";
         Self { name, without }

@@ -73,7 +73,7 @@ struct Contents {
     logs: Vec<String>,
     snapshots: Vec<String>,
     empty_snapshots: Vec<String>,
-    /// Files in which a server saved the bytes that it cut off a transaction log.
+    /// Backup files. When a server cuts off the end of a transaction log, it saves the removed bytes in such a file.
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,

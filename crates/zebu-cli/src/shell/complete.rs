@@ -57,7 +57,8 @@ fn options(spec: Option<&Spec>, prefix: &str) -> Vec<Candidate> {
         .collect()
 }
 
-/// Completes an argument that is not an option or a path. Offers `/` if a path is expected.
+/// Returns completions for an argument that does not start with `-` or `/`. If the argument is still empty and the
+/// command expects a path, suggests `/`.
 fn words_for(spec: Option<&Spec>, before: &[Word], prefix: &str) -> Vec<Candidate> {
     let Some(spec) = spec else { return Vec::new() };
     let due = before.iter().filter(|word| !word.text.starts_with('-')).count();

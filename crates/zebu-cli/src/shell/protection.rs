@@ -80,8 +80,8 @@ pub(crate) enum ProtectionError {
     /// An option has no effect without TLS.
     #[error("{0} needs TLS: add --trust-store FILE")]
     WithoutTls(&'static str),
-    /// The settings require downloading certificate revocation lists, which only servers do. The client does not,
-    /// because it may exit before the download completes.
+    /// Certificate revocation checks are enabled, but no file with revocation lists is configured. Unlike a server, the
+    /// client does not download these lists, because it might exit before the download completes.
     #[error("revoked certificates are only recognized with zookeeper.ssl.crl.location, the file with revocation lists")]
     Revocation,
     /// The credentials cannot be read, or the Kerberos login failed.
@@ -113,8 +113,8 @@ impl ProtectionError {
 }
 
 impl ProtectionOptions {
-    /// Reads the Java client settings from the environment and from the `--client-configuration` file. Each source is
-    /// read only if its option is set.
+    /// Reads the Java client settings. With `--java-flags`, reads them from environment variables. With
+    /// `--client-configuration`, reads them from the given file. The two options can be combined.
     ///
     /// # Errors
     /// If the file cannot be read or is invalid.
@@ -257,7 +257,8 @@ impl ProtectionOptions {
     }
 }
 
-/// Returns the settings of a key store or trust store. Its password is in a file, or in an environment variable.
+/// Returns the settings for opening the key store or trust store at `path`. The password comes from `password_file` if
+/// that is given. Otherwise it comes from the environment variable whose name is `password`.
 fn store(path: Option<&Path>, password_file: Option<&Path>, password: &str) -> Option<StoreFile> {
     Some(StoreFile {
         path: path?.to_owned(),

@@ -107,8 +107,8 @@ pub(crate) fn walk(
     }
 }
 
-/// Pipelines `getChildren` requests for the nodes that will be visited next. A request that cannot be sent now is sent
-/// again when the walk reaches its node.
+/// Sends `getChildren` requests in advance for the next nodes to visit, without waiting for the replies. Stops if a
+/// request cannot be sent. That node's children are then requested when the walk reaches it.
 fn ask_ahead(client: &Client, level: &mut VecDeque<Unvisited>, watch: bool, asked: &mut usize) {
     for node in level.iter_mut().take(AHEAD) {
         if *asked >= 2 * AHEAD {

@@ -17,7 +17,7 @@ pub(crate) struct Word {
     /// The word as text. Invalid UTF-8 is replaced by U+FFFD.
     pub(crate) text: String,
     pub(crate) quoted: bool,
-    /// The original bytes, if they are not valid UTF-8.
+    /// The word's exact bytes. Only set if the word is not valid UTF-8.
     raw: Option<Vec<u8>>,
 }
 

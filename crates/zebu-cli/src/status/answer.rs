@@ -6,8 +6,8 @@ use std::time::SystemTime;
 
 use zebu_proto::quorum::QuorumConfig;
 
-/// Maximum number of lines to parse in the response to the `hash` command. Each line holds the tree digest after one
-/// transaction, and servers keep 1024 of these.
+/// Maximum number of lines to parse in a response to the `hash` command. A server remembers up to 1024 digests
+/// (checksums) of its tree, and prints one per line.
 const DIGESTS_MAX: usize = 1024;
 /// Maximum number of settings to keep from a `conf` response. Servers report about 20.
 const SETTINGS_MAX: usize = 100;

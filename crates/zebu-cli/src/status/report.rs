@@ -202,8 +202,9 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns how many transactions a server at `zxid` lags behind the leader, using the leader's zxid from the first
-    /// query. Returns `None` if there is no leader, or if the server has no transactions from the leader's epoch yet.
+    /// Returns the number of transactions by which a server at `zxid` trails the leader. The reference point is the
+    /// first zxid that the leader reported during this run. Returns `None` if there is no leader, or if the server has
+    /// no transactions from the leader's epoch yet.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();

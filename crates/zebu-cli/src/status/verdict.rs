@@ -85,8 +85,8 @@ pub(crate) fn likely_clients(
     let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
     let guess = |sid: Sid| {
         let (host_here, known) = (host(sid)?, known?);
-        // The guess is this member's host plus the `known` server's port. Two servers on one host cannot share a port,
-        // so make no guess if both are on the same host.
+        // Guess the member's client address by assuming that it uses the same port as the `known` server. That is
+        // impossible if both run on one host, so make no guess in that case.
         let is_taken = known.sid.and_then(host) == Some(host_here);
         (!is_taken).then(|| Server::new(host_here, known.port))
     };
@@ -151,9 +151,9 @@ impl Verdict {
         self.notes.push(text);
     }
 
-    /// Reports that some members were not queried. This is normally a problem, but only a note in two cases: the user
-    /// chose which servers to check, or `is_excused` is set. Callers set `is_excused` if the membership list has no
-    /// client port for any of the unqueried members.
+    /// Reports that some members were not queried. This counts as a failure, unless the user chose which servers to
+    /// check or `is_excused` is set. Callers set `is_excused` if none of these members has a client port in the
+    /// membership list.
     fn unasked(&mut self, text: String, is_excused: bool) {
         self.is_partial = true;
         match is_excused || self.has_selection {

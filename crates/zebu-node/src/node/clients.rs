@@ -211,8 +211,8 @@ impl<C: Connection> Clients<C> {
         self.syncs.push_back(conn);
     }
 
-    /// Records that the leader or its quorum has confirmed the oldest pending `sync` request. The client gets its reply
-    /// once all transactions up to `wanted` are applied. Returns `false` if no `sync` is pending.
+    /// Marks the oldest pending `sync` request as confirmed. The client gets its reply once all transactions up to
+    /// `wanted` are applied. Returns `false` if no `sync` is pending.
     pub(super) fn synced(&mut self, wanted: Zxid) -> bool {
         let Some(conn) = self.syncs.pop_front() else {
             return false;

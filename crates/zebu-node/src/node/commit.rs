@@ -199,7 +199,8 @@ impl<C: Connection> Node<C> {
         !self.common.history.is_logging && self.has_log()
     }
 
-    /// Passes prepared transactions to the log. Returns the last transaction if they are all durable immediately.
+    /// Starts writing the next batch of transactions to the log. If the batch becomes durable during this call, returns
+    /// its last zxid. Otherwise returns `None`.
     ///
     /// # Errors
     /// If the log cannot be written.
@@ -211,8 +212,8 @@ impl<C: Connection> Node<C> {
         Ok(host.log(batch)?.and_then(|batch| self.logged(batch)))
     }
 
-    /// Treats the transactions that are waiting to be logged as logged, without writing them to disk. Returns the zxid
-    /// of the last one.
+    /// Skips the log write for the next batch of transactions, so that they never reach the disk. Returns the batch's
+    /// last zxid.
     pub fn skip_log(&mut self) -> Option<Zxid> {
         let batch = self.next_batch()?;
         let last = batch.last_zxid();

@@ -26,8 +26,8 @@ impl<C: Connection> Node<C> {
     ) {
         let common = &mut self.common;
         if request.last_zxid_seen > replica.tree().last_zxid().max(common.history.begun) {
-            // The client has seen transactions that this server has not applied yet. Close the connection without a
-            // reply, because a refusal would end the client's session.
+            // The client has seen transactions that this server has not applied yet. Close the connection without
+            // replying. The client would take an error reply to mean that its session has expired.
             outputs.close(conn, Close::Now);
             return;
         }
@@ -97,9 +97,9 @@ impl<C: Connection> Common<C> {
         (session, requester)
     }
 
-    /// Resumes a session on `conn`, and closes the connection that the session used before. `read_only` is the optional
-    /// read-only flag to put in the connect response. `learning` is the role's state on a follower or observer, and
-    /// `None` on any other server.
+    /// Resumes a session on `conn`, and closes the session's previous connection. `read_only` is the optional read-only
+    /// flag for the connect response. Only followers and observers pass `learning`, which tracks the requests that they
+    /// have forwarded to the leader.
     pub(super) fn resume(
         &mut self,
         conn: &C,

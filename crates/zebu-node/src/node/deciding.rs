@@ -22,8 +22,8 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Cost of expiring one session, charged against `EXPIRY_BUDGET`. Examining a session costs 1 more, and so does each
-/// ephemeral node that an expired session owns.
+/// Units of `EXPIRY_BUDGET` that it costs to close one expired session. For comparison, checking whether a session has
+/// expired costs one unit. Deleting one of its ephemeral nodes also costs one unit.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next

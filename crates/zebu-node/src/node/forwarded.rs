@@ -31,9 +31,8 @@ pub(super) fn safe_for_any_leader<'a>(
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // Replace a multi that cannot be decoded with one that has an empty body. Every leader implementation responds
-        // to an empty multi with an error transaction, so the client gets a reply. Other malformed multis go unanswered
-        // on some leaders.
+        // This multi cannot be decoded, so forward it with an empty body. Some leaders never answer a malformed multi.
+        // But all leaders answer an empty body with an error transaction, so the client gets a reply.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
         // A Java leader creates no transaction for a request that it cannot decode, so the client would never get a
         // reply.
@@ -107,8 +106,8 @@ fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     (op, was_fatal)
 }
 
-/// Returns whether this create would crash a Java server, either when it is applied or through a change that it causes
-/// later. The server would then crash again on every restart, while replaying its log.
+/// Returns whether creating this node would crash a Java server, immediately or later. For example, a very deep node
+/// causes a crash when the server next writes a snapshot. The server would then crash again on every restart.
 fn is_fatal(create: &CreateRequest<'_>) -> bool {
     is_too_deep(&create.path) || !is_sequential(create) && quota::is_fatal(&create.path)
 }

@@ -239,10 +239,10 @@ impl<C: Connection> Learning<C> {
 
     /// Returns the local client waiting for `record`, a transaction from the leader.
     ///
-    /// Some clients restart their xids on each connection, so a transaction for the old connection could be mistaken
-    /// for the result of a request on the new one. If the old connection was to this server, `left_behind` lists the
-    /// writes that are still in flight. If the old connection was to another server, the transactions for those writes
-    /// arrive before the leader answers REVALIDATE, so their zxids are at most `Client::since`.
+    /// Some clients restart their xids on each connection. A write from an old connection must therefore not be
+    /// mistaken for a request on the new one. If the old connection was to this server, its unfinished writes are on
+    /// record and are skipped. If it was to another server, its writes arrive before the leader answers REVALIDATE. So
+    /// transactions from before that answer are skipped too.
     ///
     /// One case is not covered: the client's previous server may forward a request after the leader has answered
     /// REVALIDATE. The leader refuses that request with an error transaction. If a request on the new connection has
@@ -279,8 +279,9 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// Starts the next report of client activity to the leader, or returns `None` if no report is due yet. Returns the
-    /// time of the previous report, and the sessions whose clients were active after that time and then disconnected.
+    /// Starts the next report of client activity to the leader. The result has two parts. The first is the time of the
+    /// previous report. The second lists the sessions of recently active clients that have since disconnected, each
+    /// with its timeout. Returns `None` if no report is due yet.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -299,10 +300,11 @@ impl<C: Connection> Node<C> {
         learning.map_or_else(Vec::new, |learning| core::mem::take(&mut learning.forwards))
     }
 
-    /// Completes the oldest pending sync request. On a learner, call this when the leader confirms that the learner has
-    /// received every transaction acknowledged to a client. On a leader, call it when a quorum confirms that this
-    /// server is still the leader. The client gets its reply once all transactions committed so far are applied.
-    /// Returns `false` if no sync is pending.
+    /// Completes the oldest pending `sync` request. The client gets its reply once all transactions committed so far
+    /// are applied. Returns `false` if no `sync` is pending.
+    ///
+    /// A follower or observer calls this when the leader answers the `sync`. By then it has received every write that
+    /// any client has seen succeed. A leader calls this when a quorum confirms that it is still the leader.
     pub fn synced(&mut self) -> bool {
         let wanted = self.common.history.last_committed();
         self.common.clients.synced(wanted)
@@ -311,8 +313,8 @@ impl<C: Connection> Node<C> {
     /// Handles the leader's answer to REVALIDATE.
     pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
-        // Ignore the answer if no client is waiting for it. The client has then disconnected or moved to an observer
-        // since this server sent REVALIDATE.
+        // The client may have disconnected, or moved to an observer, while the request was pending. In that case,
+        // ignore the answer.
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
@@ -342,10 +344,11 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Forgets which server the client of a nonexistent session is connected to. When an observer asks to revalidate a
-    /// session, this server records the observer as the session's owner. Closing the session normally removes that
-    /// record. Call this function if the session turns out to be closed already, because the record would otherwise
-    /// stay forever.
+    /// Removes the record of which server owns `session`. Call this when the leader reports that the session does not
+    /// exist.
+    ///
+    /// The record is created when an observer asks to revalidate the session, and is normally removed when the session
+    /// closes. If the session was already closed, the record would otherwise leak.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);

@@ -59,7 +59,8 @@ pub struct NodeConfig {
     pub local_session_upgrading: bool,
     /// `reconfigEnabled`: clients may change the ensemble's configuration.
     pub reconfig_enabled: bool,
-    /// `standaloneEnabled`: if true, a reconfiguration must leave at least two voters.
+    /// `standaloneEnabled`: a configuration with a single server means standalone mode. A running ensemble cannot
+    /// switch to that mode, so a reconfiguration must leave at least two voters if this is set.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`: a server may have several addresses. All servers must have the same setting.
     pub several_addresses: bool,
@@ -282,15 +283,15 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the learner (follower or observer) role. Call this once a quorum has synchronized with the leader of
-    /// `epoch`, and this server has too. This server may still have committed transactions to apply.
+    /// Enters the learner (follower or observer) role. Call this once both this server and a quorum have synchronized
+    /// with the leader of `epoch`. This server may still have committed transactions to apply.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
         common.begin_role(replica, now);
         common.history.begun = Zxid::epoch_start(epoch);
-        // If the leader sent its whole tree, transactions may have changed the tree during the transfer. The leader
-        // sends and commits all of those transactions before it sends UPTODATE, so digest checks can start at the last
-        // committed transaction. Source: `LearnerHandler.run`, before UPTODATE.
+        // Start checking digests at the last committed transaction. Earlier digests may not match, because the leader's
+        // tree can change while it is being copied to this server. The leader sends and commits all such changes before
+        // UPTODATE, so the copy is consistent from here on. Source: `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }
@@ -442,9 +443,11 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that the node's thread was blocked for `ms` milliseconds (for example, on disk I/O) while other threads
-    /// kept serving clients. Only count time since the last call to [`Node::expire`]. Without this call, the node would
-    /// conclude that the whole process had been paused, and would postpone the expiry of every session.
+    /// Records that the node's thread was blocked for `ms` milliseconds while other threads kept serving clients. Slow
+    /// disk I/O is a typical cause. Without this call, the node would assume that the whole process had been paused,
+    /// and would postpone the expiry of every session.
+    ///
+    /// `ms` must not include any time before the last call to [`Node::expire`].
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }

@@ -134,9 +134,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // This transaction's zxid becomes the new configuration's version, and servers only accept a version higher than
-    // the current one. That normally holds, because the current version is the zxid of an earlier transaction or epoch.
-    // The check only fails if the version in the configuration files did not come from a running ensemble.
+    // The new configuration's version is this transaction's zxid, and it must be higher than the current version.
+    // Versions that an ensemble assigns always satisfy this, because they come from earlier transactions or epochs. So
+    // this error means that the configuration files contain a bogus version, for example after a manual edit.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

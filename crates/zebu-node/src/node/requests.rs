@@ -270,9 +270,9 @@ impl<C: Connection> Node<C> {
     /// Handles a request from a learner: a client write, or a request to create or close a session. Always produces a
     /// transaction, because the learner waits for one with this session and xid.
     ///
-    /// Even operations that clients should never send produce a transaction, because Java learners forward some of
-    /// them. One is createSession. Another is check, which they forward before releases 3.8.5 and 3.9.3. The third is
-    /// the leader's internal deleteContainer, which a Java leader executes without checking ACLs.
+    /// This includes operations that clients should never send, because Java learners forward three of them:
+    /// `createSession`, `check` and `deleteContainer`. Only releases before 3.8.5 and 3.9.3 forward `check`.
+    /// `deleteContainer` is internal to the leader, and a Java leader executes it without checking ACLs.
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -308,8 +308,8 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // A learner cannot match a write to its transaction once the client has disconnected. So a learner counts
-            // the write as abandoned now, instead of when the transaction is applied.
+            // A follower or observer counts the write as abandoned right away. It cannot wait until the write is
+            // applied, because it no longer recognizes the resulting transaction once the client has disconnected.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -401,9 +401,9 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether to accept a write from `session` as coming from a local session. If this server created the
-    /// session, it must be a live local session. If another server created it, the leader trusts that server to check
-    /// the session before forwarding writes.
+    /// Returns whether `session` may be treated as a local session, so that its writes are accepted. If this server
+    /// created the session, it checks that the session is local and still alive. If another server created the session,
+    /// that server is trusted to have checked it.
     ///
     /// Returns `false` for a global session that ended recently. A learner that does not know this yet may still
     /// forward the session's writes, and they must be refused. (Java ZooKeeper carries out such writes.)
@@ -445,7 +445,8 @@ impl Deciding {
                 }
                 return Ok(());
             }
-            // Any learner may ask to close a session, because the client may have moved to another server.
+            // Accept this from any learner, even one that is not recorded as the session's owner. The client may have
+            // moved to that learner's server.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
             _ if common.refuses_writes => return Err(ErrorCode::NotReadOnly),
@@ -474,8 +475,8 @@ impl Deciding {
     }
 
     /// Returns the zxid for the next transaction. The counter in the low 32 bits never overflows. A standalone server
-    /// moves to the next epoch, without an election, just before the counter runs out. A leader is asked to step down
-    /// well before that point.
+    /// starts a new epoch just before the counter runs out. In an ensemble, the leader is asked to step down well
+    /// before then.
     fn next_zxid(&self, history: &History) -> Zxid {
         let last = history.last_prepared;
         if last.counter() >= u32::MAX - 1 && self.leading.is_none() {

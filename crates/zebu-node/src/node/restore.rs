@@ -25,8 +25,8 @@ pub enum RestoreStep {
 }
 
 impl<C: Connection> Node<C> {
-    /// Performs one step of restoring the tree from a snapshot. Returns the zxid of the last transaction prepared so
-    /// far. The step is complete once that transaction is applied.
+    /// Performs one step of restoring the tree from a snapshot. Returns a zxid for the caller to wait for. The step is
+    /// complete once the transaction with that zxid has been applied.
     ///
     /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, it has lost its
     /// leadership since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the

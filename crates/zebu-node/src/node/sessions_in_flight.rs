@@ -10,8 +10,8 @@ use super::commit::InFlight;
 /// clients reconnect. Even when thousands of clients reconnect at once, each transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
-    /// The zxid of each session's last transaction, among those indexed so far (up to `until`). That transaction may
-    /// have been applied since it was indexed.
+    /// Maps each session to the zxid of its latest transaction. The map only covers transactions up to the zxid
+    /// `until`. An entry may refer to a transaction that has since been applied.
     last: BTreeMap<SessionId, Zxid>,
     until: Zxid,
 }

@@ -81,7 +81,7 @@ pub(super) fn with_ending(path: &Path, ending: &str) -> PathBuf {
 mod tests {
     use super::*;
 
-    /// `/proc/self/fd` is a directory on a file system that does not support syncing.
+    /// This test needs a directory that cannot be synced. It uses `/proc/self/fd`, because `fsync` fails there.
     #[test]
     #[cfg(target_os = "linux")]
     fn copy_on_a_file_system_that_cannot_sync_directories_is_complete() {

@@ -1,7 +1,8 @@
-//! A small blocking client with one session. A thread keeps the session alive, and any thread can send requests.
+//! A small blocking ZooKeeper client with one session. Any thread can send requests.
 //!
 //! The client handles the protocol, the session and its watches. It does not know about commands, output formats or
-//! chroots: every path is a full path on the server. Start reading at [`Client`]; `session` keeps the session alive.
+//! chroots: every path is a full path on the server. Start reading at [`Client`]. The `session` module contains the
+//! background thread that keeps the session alive.
 
 mod channel;
 mod decode;
@@ -33,9 +34,10 @@ pub(crate) use watches::Removed;
 
 use session::{Reply, Session};
 
-/// How long to wait for a reply. The session timeout is used instead if it is longer. A request that times out leaves
-/// the connection open, because pings already detect a dead server. The server answers pings and requests in order, so
-/// a server that is stuck on a request also stops answering pings.
+/// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
+///
+/// The connection stays open when a request times out. Detecting a dead or stuck server is left to pings. The server
+/// replies in order, so a stuck request also blocks the replies to pings.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
 /// the server.

@@ -65,7 +65,8 @@ impl fmt::Display for Server {
 pub(crate) struct Servers {
     /// The servers. There is at least one.
     pub(crate) servers: Vec<Server>,
-    /// A valid path, or an empty string for the root. Never `/`.
+    /// The chroot path, such as `/app`. It is always a valid node path, except that the root is stored as an empty
+    /// string rather than `/`.
     pub(crate) chroot: String,
 }
 
