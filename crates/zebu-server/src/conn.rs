@@ -72,7 +72,7 @@ pub(crate) struct Conn {
     had_paused: AtomicBool,
 }
 
-/// A client's progress in reading the server's output since the last periodic check for stalled clients.
+/// How much output a client has read recently. The server checks this periodically to find stalled clients.
 pub(crate) struct Progress {
     /// Number of bytes written to the socket since the last check.
     pub(crate) bytes: u64,
@@ -178,7 +178,8 @@ impl Conn {
         self.wake.notify_one();
     }
 
-    /// Returns how to close the connection, or `None` if it stays open.
+    /// Returns the pending request to close this connection, if any. The request is to close either immediately or
+    /// after sending the queued output.
     pub(crate) fn closing(&self) -> Option<Close> {
         match self.close.load(Ordering::Acquire) {
             OPEN => None,

@@ -41,8 +41,9 @@ pub(crate) enum Wanted {
 impl ConnectionThrottle {
     pub(crate) fn new(config: &Config, seed: u64) -> Self {
         let bucket = config.tokens.map(|tokens| {
-            // If weights are enabled, a global session costs `global_session_weight` tokens instead of one. Multiply
-            // the bucket's capacity by that weight, so that the same number of global sessions is admitted.
+            // The throttle is a token bucket. A global session normally costs one token, but with `weight_enabled` it
+            // costs `global_session_weight` tokens. Scale the bucket by that weight, so that it admits the same number
+            // of global sessions either way.
             let factor = if config.weight_enabled {
                 u64::from(config.global_session_weight)
             } else {
@@ -204,7 +205,8 @@ mod tests {
         assert!(is(0.5), "the probability changes only after the configured interval");
         assert!(!admit(22));
         assert!(is(1.0));
-        // The bucket is full again. This lowers the probability of a refusal by one step, from 100% to 75%.
+        // The throttle recovers gradually. Although the bucket has refilled, the refusal probability falls by only one
+        // step, from 100% to 75%.
         admit(1001);
         assert!(is(0.75));
         for at in [2002, 3003, 4004, 5005] {

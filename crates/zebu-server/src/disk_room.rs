@@ -103,8 +103,8 @@ impl DiskRoom {
         log_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
     }
 
-    /// Returns how many bytes the log can grow without dipping into the reserve. Returns `None` if the log shares a
-    /// disk with the snapshots, or if free space is not being measured.
+    /// Returns the free space on the transaction log's disk in bytes, minus the space kept in reserve. Returns `None`
+    /// if the log shares a disk with the snapshots, or if free space is not being measured.
     pub(crate) fn separate_log_room(&self) -> Option<u64> {
         let place = self.places.last().filter(|_| self.log_is_apart)?;
         Some(place.free().saturating_sub(place.reserve()))

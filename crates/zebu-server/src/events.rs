@@ -18,7 +18,8 @@ use crate::links::events::PeerEvent;
 const CLIENT_WORK_MAX: usize = 2048;
 /// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
-/// Large requests take longer to handle, so every block of this many bytes counts as one request.
+/// Converts bytes into an equivalent number of requests, for the limit `CLIENT_WORK_MAX`. Large requests take longer to
+/// handle, so a 640-byte request counts as ten.
 const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
@@ -33,8 +34,8 @@ pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 /// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Channel that signals when this step's changes have been applied. If the changes cannot be made, the channel is
-    /// closed without a message. The same happens if they may have been lost because the server's role changed.
+    /// Receives a message once `step` has been applied to the tree. The channel is closed without a message if the step
+    /// fails, or if the server changes role and cannot be sure that the step took effect.
     pub(crate) done: SyncSender<()>,
 }
 
@@ -91,8 +92,8 @@ pub(crate) struct NodeQueue {
 struct Waiting {
     clients: VecDeque<NodeEvent>,
     others: Vec<NodeEvent>,
-    /// The thread that reads this queue, while it is asleep. Parking a thread is cheaper than using a condition
-    /// variable.
+    /// The thread to wake when an event arrives, or `None` if no thread is waiting. Parking a thread is cheaper than
+    /// using a condition variable.
     sleeper: Option<Thread>,
 }
 

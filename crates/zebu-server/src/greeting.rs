@@ -36,8 +36,8 @@ const TURN: Duration = Duration::from_secs(1);
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
 /// A failed TLS handshake: the error message and the socket.
 type Failed = (String, TcpStream);
-/// The outcome of setting up a new connection: on success, the socket and its TLS state, if any. On failure, it holds
-/// the socket if that must stay open until the client has received a TLS alert.
+/// The result of setting up a new connection. `Ok` holds the socket, plus its TLS state if it uses TLS. `Err` holds the
+/// socket only if it has to stay open to deliver a TLS alert to the client.
 type Ready = Result<(TcpStream, Option<Box<Secured>>), Option<TcpStream>>;
 
 /// The threads that detect TLS and perform handshakes.
@@ -304,7 +304,8 @@ mod tests {
         assert_eq!(answer(&[&[0, 0, 0, 45, 0, 0, 0, 0]]), nothing);
         assert_eq!(answer(&[b"ruok"]), nothing);
         assert_eq!(answer(&[&[0], &[0], &[0], &[45]]), nothing);
-        // Send a handshake record that contains an unknown message.
+        // A client that does speak TLS gets a TLS alert if its handshake is invalid. Here, it sends the unknown message
+        // type 99.
         let (alert, _) = answer(&[&[0x16, 3], &[1, 0, 4, 99, 0, 0, 0]]);
         assert_eq!(alert.first(), Some(&0x15), "{alert:?}");
         server.stop();

@@ -17,7 +17,8 @@ pub(crate) struct Heartbeat {
     last: AtomicU64,
     /// How late the last heartbeat was, in milliseconds.
     late_ms: AtomicU64,
-    /// Sum of the delays of all heartbeats since the last call to [`Heartbeat::served_ms`], in milliseconds.
+    /// Total stall time in milliseconds. Each late heartbeat adds its delay. [`Heartbeat::served_ms`] reads the total
+    /// and resets it.
     missed_ms: AtomicU64,
 }
 
@@ -43,9 +44,9 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Returns for how many milliseconds the server was able to serve clients during a wait that has just ended. This
-    /// is the length of the wait, `waited_ms`, minus any stalls. Call this once after each wait, because every call
-    /// resets the recorded stall time.
+    /// Returns how much of a wait was spent serving clients, in milliseconds. `waited_ms` is the length of the wait
+    /// that has just ended, and any stalls are subtracted from it. Call this once per wait, because each call resets
+    /// the recorded stall time.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long repeats of an error from the same address are suppressed after it is logged.
+/// Minimum time between two log messages for the same error from the same address.
 const QUIET: Duration = Duration::from_secs(3600);
-/// Maximum number of errors to remember. At this limit, new errors are suppressed too, until an old entry expires.
+/// Maximum number of errors to remember. While the table is full, even an error that has never been seen before is
+/// suppressed.
 const REMEMBERED_MAX: usize = 256;
 
 /// Recently logged errors, each with the address of the client that caused it.

@@ -14,8 +14,8 @@ use crate::thread::guarded;
 /// Number of watches removed each time the watch table is locked. One batch takes about 100 microseconds.
 const WATCHES_PER_LOCK: usize = 256;
 
-/// How long to wait until freed memory can be returned to the operating system. This is slightly longer than mimalloc
-/// keeps freed memory.
+/// How long to wait before returning freed memory to the operating system. mimalloc holds on to freed memory for a
+/// while, and this delay must be slightly longer than that.
 const RETURN_DELAY: Duration = Duration::from_millis(1100);
 
 /// Removes the watches of closed connections in batches. After each batch, leaves the table unlocked for at least as
@@ -68,19 +68,21 @@ pub(crate) fn free(shared: &Arc<Shared>, value: impl Send + 'static) {
 /// Calls [`return_memory`] after a delay long enough for the allocator to release everything freed so far. Shutdown
 /// does not wait for this.
 fn return_memory_later() {
-    // If the thread cannot be started, some other thread will return the memory eventually.
+    // Failing to start this thread is harmless. The allocator will still release the memory to the operating system
+    // later, from another thread.
     let _ = thread::Builder::new().name("zebu-memory".into()).spawn(|| {
         thread::sleep(RETURN_DELAY);
         return_memory();
     });
 }
 
-/// Makes the allocator return memory to the operating system once it has been free for long enough. The work runs on
-/// the calling thread.
+/// Makes the allocator release unused memory to the operating system now, on the calling thread. Recently freed memory
+/// is not released.
 ///
-/// mimalloc does not return memory when a thread frees blocks allocated by another thread. That work, up to 70 ms per
-/// gigabyte, falls to the next thread that frees a whole page of its own, which would often be the node thread. To do
-/// the work here instead, this function allocates and frees a block large enough to get its own page.
+/// Releasing memory takes up to 70 ms per gigabyte. mimalloc postpones it when a thread frees blocks that another
+/// thread allocated. The cost then falls on the next thread that empties one of its own allocator pages, which is often
+/// the node thread. This function triggers the release on purpose, by allocating and freeing a block large enough to
+/// occupy a whole page.
 fn return_memory() {
     drop(black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -28,17 +28,18 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// When checking whether a reply fits within [`UNSENT_BYTES_TOTAL_HARD_MAX`], its size is capped at this value. Without
-/// the cap, a reply larger than that limit could never be sent.
+/// A reply larger than this is counted as only this large in the check against [`UNSENT_BYTES_TOTAL_HARD_MAX`].
+/// Otherwise, a huge reply could never pass the check and would never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
-/// A connection's unsent bytes count toward the server-wide total only if they exceed this number, which is rare.
+/// Connections with at most this many unsent bytes are left out of the server-wide total. Few connections ever have
+/// more.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
 /// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. Stalled
 /// connections are closed only when memory is short, either for unsent replies or for large incoming requests.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// Hard limit on one connection's unsent bytes, not counting node data that replies reference without copying. Watch
-/// events and some replies keep piling up when a client stops reading. Above this limit, the server closes the
-/// connection, because the client recovers faster by reconnecting.
+/// The server closes a connection that has more than this many unsent bytes. Node data shared with the tree does not
+/// count. Pausing the client's requests is not enough, because output such as watch events still accumulates.
+/// Reconnecting is faster for the client than reading such a backlog.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
@@ -52,8 +53,8 @@ pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
 /// Memory for large frames is reserved in multiples of this size.
 const ROOM_UNIT: usize = 1 << 10;
 
-/// Limit on the total size of the requests that have been received but not handled. Above it, the server stops reading
-/// ahead from clients whose requests would have to wait anyway.
+/// Memory budget for read-ahead, that is, for buffering requests that cannot be handled yet. Once the unhandled
+/// requests of all connections exceed this size, the server stops reading ahead.
 const PARTIAL_BYTES_GATHERED_MAX: usize = PARTIAL_BYTES_TOTAL_MAX / 4;
 
 /// Tracks the memory held by all connections, and decides whether they may use more.
@@ -69,8 +70,8 @@ pub(crate) struct Limits {
     request_bytes: AtomicUsize,
     /// Total size of the unsent replies, excluding node data that they reference in the tree instead of copying.
     unsent_bytes: AtomicUsize,
-    /// Total size of the node data that unsent replies share with the tree (by reference, without a copy). The tree may
-    /// have replaced some of this data since.
+    /// Total size of the node data that unsent replies reference in the tree instead of copying. This data costs extra
+    /// memory only if the node changes before the reply is sent.
     shared_bytes: AtomicUsize,
     /// Size of the old node data that is no longer in the tree but is kept in memory by unsent replies, as last
     /// measured.
@@ -186,8 +187,8 @@ impl Limits {
         after
     }
 
-    /// Like [`Limits::unsent`], but for node data that the replies share with the tree. Shared data is not a copy, so
-    /// it does not count as memory used by replies.
+    /// Updates the server-wide total of node data that unsent replies reference instead of copying. This total is kept
+    /// separately, because the tree holds that data anyway. The arguments and the result are as for [`Limits::unsent`].
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
         adjust(&self.shared_bytes, counted, unsent);
         unsent
@@ -199,7 +200,7 @@ impl Limits {
         self.shared_bytes.load(Ordering::Relaxed) > UNSENT_BYTES_TOTAL_MAX / 2
     }
 
-    /// Records how much memory is held by values that the tree has replaced but unsent replies still reference.
+    /// Records the size of the old node data that is kept in memory only because unsent replies still reference it.
     pub(crate) fn set_replaced(&self, bytes: usize) {
         self.replaced_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -297,7 +298,7 @@ impl FrameRoom {
         u32::try_from(frame_bytes.div_ceil(ROOM_UNIT)).map_or(self.units, |units| units.min(self.units))
     }
 
-    /// Reserves memory for a frame. Returns `None` if the frame has to wait.
+    /// Reserves memory for a frame without waiting. Returns `None` if not enough memory is available.
     pub(crate) fn try_reserve(&self, frame_bytes: usize) -> Option<Reserved> {
         let permit = self.free.clone().try_acquire_many_owned(self.units_of(frame_bytes));
         permit.ok().map(|permit| Reserved {

@@ -1,6 +1,6 @@
-//! Reads long child lists in several steps, so that the applied state is never locked for long.
+//! Reads long child lists in several steps, so that the tree is never locked for long.
 //!
-//! Connections that request the children of the same node read the list together, and their replies share its bytes.
+//! If several connections request the children of the same node, the list is built only once and all replies share it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Maximum number of entries in the tree's node storage to scan each time the tree is locked. One scan takes a few
-/// hundred microseconds. Each connection that is reading a long child list adds that much delay for the other clients
-/// on its thread.
+/// Maximum number of tree entries to scan for children while holding the tree lock. Such a scan takes a few hundred
+/// microseconds. Other clients on the same thread wait that long for each connection that is reading a long list.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

@@ -77,7 +77,8 @@ impl StartingAlone {
     /// # Errors
     /// Any error from [`prepare_disk`].
     pub(crate) fn finish(self, host: ServerHost) -> Result<(), StoreError> {
-        // The channels are closed only if the thread has panicked, which stops the server with an error.
+        // Ignore send and receive errors. They can only mean that the node thread has panicked, and that panic already
+        // stops the server with an error.
         let _ = self.host.send(host);
         self.prepared.recv().unwrap_or(Ok(()))
     }

@@ -1,5 +1,6 @@
-//! The thread that owns the node, which handles sessions and turns write requests into transactions. The thread takes
-//! events from its queue, and gives the node access to the clients, the applied state and the log.
+//! The node thread, which runs this server's `Node`. The `Node` is the component that manages sessions and turns write
+//! requests into transactions. The thread feeds it events from a queue, and gives it access to the clients, the tree
+//! and the transaction log.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -65,14 +66,14 @@ pub(crate) trait Driver: Send + 'static {
     /// shutdown deadline has passed, and requests that depend on other servers are no longer waited for.
     fn is_finished(&self, is_late: bool) -> bool;
 
-    /// Returns whether the whole tree can be recovered from disk once the transaction log has been flushed. If not, any
-    /// snapshots still being written are abandoned.
+    /// Returns whether flushing the transaction log is enough to make the whole tree recoverable from disk. When this
+    /// is `false`, the node thread cancels any snapshots in progress.
     fn has_complete_log(&self) -> bool;
 
     /// Returns whether a snapshot may begin.
     fn may_snapshot(&self) -> bool;
 
-    /// Closes all connections to other servers. The caller then stops the log and the snapshots.
+    /// Closes all connections to other servers. The caller uses the returned host to stop log writing and snapshotting.
     fn end(self) -> ServerHost;
 }
 
@@ -104,12 +105,12 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
 /// The node thread holds the lock at all times, except while it is waiting for events.
 struct Seat<D> {
     shared: Arc<Shared>,
-    /// `None` once the node thread is shutting down.
+    /// The driver that runs the node. The node thread takes it out at shutdown, leaving `None`.
     driver: Option<D>,
     /// The time at which the sleeping node thread will wake up if no event arrives.
     asleep_until: Millis,
-    /// Whether another thread failed or panicked while handling events in place of the node thread. If so, no more
-    /// events may be handled.
+    /// Other threads can handle an event directly while the node thread sleeps. This flag is set if one of them fails
+    /// or panics while doing so. No further events may be handled after that.
     has_failed: bool,
 }
 
@@ -292,7 +293,7 @@ impl Alone {
         }
     }
 
-    /// Returns whether any accepted transaction has not been logged or applied yet.
+    /// Returns whether any accepted transactions are still waiting to be logged or applied.
     fn is_busy(&self) -> bool {
         self.node.is_logging() || self.node.can_commit()
     }
@@ -354,9 +355,8 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Time during which this thread was blocked on the disk still counts toward session timeouts, as long as
-            // other threads were serving clients. Otherwise, the sessions of dead clients would never expire on a slow
-            // disk.
+            // Session timeouts keep running while this thread waits for the disk, provided that other threads are
+            // serving clients. Otherwise, a slow disk would keep the sessions of dead clients alive forever.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
@@ -386,7 +386,8 @@ impl Driver for Alone {
     }
 }
 
-/// Gives the node access to this server's clients, applied state and log.
+/// The interface through which the request-processing `Node` reaches the rest of the server: the clients, the tree and
+/// the transaction log.
 pub(crate) struct ServerHost {
     pub(crate) shared: Arc<Shared>,
     pub(crate) log: Log,
@@ -551,8 +552,8 @@ impl Host for ServerHost {
     }
 
     fn forget_watches(&mut self, conn: ConnId) {
-        // `change` locks the tree as well as the watch table. Without the tree lock, clients that set many watches
-        // could keep reacquiring the watch table's lock and starve this thread.
+        // Use `self.change` because it takes the tree's write lock first, which holds off client reads. Otherwise, a
+        // stream of reads that set watches could keep the watch table locked and starve this thread.
         self.change(|_, watches, _| watches.remove_connection(conn));
     }
 

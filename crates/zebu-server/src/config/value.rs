@@ -13,8 +13,9 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// An option that only one specific string, `word`, switches on. Every other value means the same as the string
-    /// `otherwise`. For example, only `skipACL=yes` disables ACL checks, and `skipACL=true` means `no`.
+    /// An on/off option that is on only if its value is the string in `word`. Any other value turns it off. `otherwise`
+    /// is the usual spelling of "off". For example, `skipACL=yes` disables ACL checks, but `skipACL=true` is treated as
+    /// `skipACL=no`.
     Word {
         word: &'static str,
         otherwise: &'static str,

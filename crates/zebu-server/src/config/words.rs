@@ -8,11 +8,11 @@ const WORDS: [&str; 18] = [
     "stmk", "wchc", "wchp", "wchs",
 ];
 
-/// Four-letter commands that change nothing and, except for `stat`, have a short reply. The reply to `stat` contains a
-/// line for each connection.
+/// The four-letter commands that are allowed by default. All are read-only and have short replies, except that `stat`
+/// prints a line for each connection.
 ///
-/// The other commands are left out. `crst srst stmk` modify state. `cons dump wchc wchp` reveal client activity, and
-/// their replies grow with the number of sessions and watches. `gtmk` is of no use for monitoring.
+/// The remaining commands must be enabled explicitly. `crst srst stmk` modify state. `cons dump wchc wchp` reveal
+/// client activity, and their replies grow with the number of sessions and watches. `gtmk` is of no use for monitoring.
 const HARMLESS: [&str; 10] = [
     "conf", "dirs", "envi", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchs",
 ];

@@ -10,8 +10,8 @@ use crate::shared::Shared;
 
 /// How long a cached result stays fresh, in milliseconds.
 const KEPT_MS: u64 = 5000;
-/// A result is cached for at least this many times as long as it took to compute. A factor of 20 limits recomputation
-/// to five percent of a CPU core.
+/// A result stays cached for at least its computation time multiplied by this factor. A factor of 20 limits
+/// recomputation to five percent of a CPU core.
 const PAUSES: u64 = 20;
 
 /// How long the console may keep showing an outdated cached result, in milliseconds. After that, it waits for the

@@ -92,8 +92,8 @@ impl Console {
         *self.client_ports.lock() = addresses;
     }
 
-    /// Returns whether a client can reach the client port and the secure client port, in that order. Pass `true` for
-    /// `is_here` if the client runs on the same machine as the server.
+    /// Returns which ports a client can reach, as `[client port, secure client port]`. `is_here` says whether the
+    /// client runs on the server's machine, where it can also reach loopback addresses.
     fn client_ports_of(&self, is_here: bool) -> [bool; 2] {
         let ports = *self.client_ports.lock();
         ports.map(|port| port.is_some_and(|port| is_here || !port.ip().to_canonical().is_loopback()))

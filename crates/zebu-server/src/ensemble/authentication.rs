@@ -58,7 +58,7 @@ pub(super) struct Authentication {
     is_required: bool,
 }
 
-/// Why a server cannot start with its SASL settings.
+/// An error in the SASL settings that prevents the server from starting.
 #[derive(Debug, Error)]
 pub(crate) enum AuthenticationError {
     #[error(

@@ -42,10 +42,10 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs that `port` refused a connection because it began with text or with an unexpected TLS handshake. Port
-    /// probes and repeats of a recent message are not logged. If the connection may have come from a ZooKeeper server
-    /// (`CallerKind::Unknown`), logs nothing and returns `true`. The calling code must then log why the connection was
-    /// refused.
+    /// Logs a refused connection on `port`, if the cause is clear from the connection's first bytes. This covers text
+    /// protocols such as HTTP, and unexpected TLS handshakes. Port probes and recent duplicates are ignored. Returns
+    /// `true` if the calling code must log the refusal itself. That is the case for `CallerKind::Unknown`, which could
+    /// be a real ZooKeeper server.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
@@ -79,8 +79,9 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // The following bytes could come from a ZooKeeper server. They are the start of the election port's initial
-            // message, a bare server id, and the start of a FOLLOWERINFO packet.
+            // Bytes that a real ZooKeeper server might send must be classified as `Unknown`. The next three cases are:
+            // the start of an initial message on the election port; a server id on its own; the start of a FOLLOWERINFO
+            // packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

@@ -225,7 +225,8 @@ pub(super) mod tests {
             Ok(())
         };
         let opening = async {
-            // There are only two addresses, so a third socket means that one of them is being tried again.
+            // Start listening only after `connect` has begun a retry. Each attempt creates a socket and there are two
+            // addresses, so the third socket must be a retry.
             for _ in 0..3 {
                 has_begun.recv().await.unwrap();
             }

@@ -176,10 +176,9 @@ impl EnsembleDriver {
                 said,
                 unhandled,
             } => {
-                // Stop following now if the leader's connection has closed and the messages in this event are more than
-                // a tick old. Otherwise, this server would keep serving clients while it worked through the backlog,
-                // even though it has no leader. More recent messages are still handled, because they may contain
-                // results that clients are waiting for.
+                // Discard these messages and stop following if they are over a tick old and the leader has since
+                // disconnected. Working through such a backlog would keep this server serving clients without a leader.
+                // Newer messages are still handled, because clients may be waiting for the results in them.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);

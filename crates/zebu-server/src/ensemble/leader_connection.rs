@@ -64,7 +64,8 @@ fn patience(config: &Config, routes: &[Route]) -> Patience {
     }
 }
 
-/// Returns whether a message is a plain PROPOSAL, COMMIT or INFORM.
+/// Returns whether a message is a PROPOSAL, COMMIT or INFORM. The variants for reconfiguration, COMMITANDACTIVATE and
+/// INFORMANDACTIVATE, do not count.
 const fn is_broadcast(message: &LeaderMessage<Bytes>) -> bool {
     matches!(
         message,
@@ -220,9 +221,9 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // Proposals and commits may be handled directly on this thread. All other messages go to the node
-                    // thread, because handling them during synchronization often blocks on the disk, and this thread
-                    // must keep reading from the leader.
+                    // As a shortcut, this thread is allowed to handle proposals and commits itself. Other messages
+                    // always go to the node thread. Those sent during synchronization often need slow disk I/O, which
+                    // would stop this thread from reading from the leader.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),
@@ -313,7 +314,8 @@ impl Task {
     }
 }
 
-/// Connects to the leader. An observer may connect to a follower that serves observers instead.
+/// Connects to the server that this learner will get its transactions from. That is usually the leader, but an observer
+/// can also get them from a follower.
 ///
 /// # Errors
 /// If no server can be reached. The error contains the reason for each address.

@@ -29,9 +29,9 @@ const OBSERVERS_SENT_AT_ONCE: usize = 3;
 /// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
 /// [`Learners::take_turns`] sends them later, to one observer at a time.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of passive observers that the node thread writes to in one iteration of its loop. The overall rate is
-/// limited to one observer per millisecond. An idle server therefore sleeps for this many milliseconds between
-/// iterations.
+/// Maximum number of passive observers that the node thread writes to each time it wakes up. The average rate is one
+/// observer per millisecond. With a value of 3, an otherwise idle thread wakes every 3 ms and writes to three
+/// observers.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -41,8 +41,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The passive observer that was served last, and when. Passive observers have no recent client writes, so they
-    /// receive their transactions with a delay, in round-robin order.
+    /// Current position in the round-robin over passive observers: the id of the last one written to, and the time of
+    /// that write. An observer is passive if it has not forwarded a client request recently.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
@@ -87,8 +87,8 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// The queue holds only transactions that were deferred because this observer has not forwarded a client request
-    /// recently. `take_turns` sends them later.
+    /// The learner is an observer whose queued transactions can wait for `take_turns`. It has not forwarded a client
+    /// request recently, so none of its clients should be waiting for them.
     Deferred,
     /// The learner is an observer, and its queue holds nothing but INFORM packets. These are not urgent, because
     /// observers are never part of a quorum.
@@ -97,7 +97,8 @@ enum News {
 }
 
 impl Broadcasts {
-    /// Queues a packet for `learners`. Transactions and commits go into a shared stream.
+    /// Queues a packet for `learners`. Transactions and commits are encoded once, into a buffer that the learners
+    /// share. Other packets are encoded separately for each learner.
     fn send<'l>(&mut self, learners: impl IntoIterator<Item = &'l mut Learner>, message: &LeaderMessage<Bytes>) {
         let (zxid, is_inform) = match message {
             LeaderMessage::Proposal { zxid, .. }
@@ -171,8 +172,8 @@ impl Learners {
         self.links.iter().map(|(id, learner)| (*id, &learner.link))
     }
 
-    /// Records that a learner has started synchronizing. Returns how many learners are synchronizing by the same
-    /// method.
+    /// Records that a learner has started a diff or snapshot sync. Returns the number of syncs of that kind now in
+    /// progress.
     pub(super) fn begin_sync(&mut self, id: LearnerId, sync: SyncKind) -> usize {
         if let Some(learner) = self.links.get_mut(&id) {
             learner.sync = Some(sync);
@@ -180,8 +181,8 @@ impl Learners {
         self.count_syncs(sync)
     }
 
-    /// Records that a learner has finished synchronizing. Returns the method used, and how many learners are still
-    /// synchronizing by that method.
+    /// Records that a learner has finished its sync. Returns the kind of sync (diff or snapshot) and the number of
+    /// syncs of that kind still in progress.
     pub(super) fn end_sync(&mut self, id: LearnerId) -> Option<(SyncKind, usize)> {
         let sync = self.links.get_mut(&id)?.sync.take()?;
         Some((sync, self.count_syncs(sync)))
@@ -209,7 +210,8 @@ impl Learners {
 
     /// Queues a packet for several learners until the next flush. `ids` must be in ascending order.
     pub(super) fn send_to_each(&mut self, ids: &[LearnerId], message: &LeaderMessage<Bytes>) {
-        // One pass over both lists is several times faster than looking up each learner.
+        // `ids` and `self.links` are both sorted, so walk through them together. This is several times faster than
+        // looking up each id.
         debug_assert!(ids.is_sorted());
         let mut links = self.links.iter_mut().peekable();
         let learners = ids.iter().filter_map(|id| {
@@ -229,9 +231,9 @@ impl Learners {
         }
     }
 
-    /// Returns the connection to a learner that is about to be sent transactions from the log. Before reading the log,
-    /// the caller must call [`Link::drained`], which waits until the next flush has happened and all queued packets
-    /// have been sent.
+    /// Prepares to send a learner transactions from the log, and returns its connection. The caller must wait on
+    /// [`Link::drained`] before reading the log. That wait lasts until the next flush has sent everything in the
+    /// learner's queue.
     pub(super) fn read_log(&mut self, id: LearnerId) -> Option<Arc<Link>> {
         let learner = self.links.get_mut(&id)?;
         learner.news = News::Other;
@@ -244,9 +246,8 @@ impl Learners {
         self.links.values().any(|learner| learner.news == News::Informs)
     }
 
-    /// Sends the queued packets to the learners, but writes no more than each socket accepts without blocking.
-    /// Transactions for passive observers (those that have not forwarded a request recently) may be left for
-    /// [`Learners::take_turns`] to send.
+    /// Sends the queued packets to the learners without blocking. If there are many observers, this skips the passive
+    /// ones, which have not forwarded a request recently. [`Learners::take_turns`] sends their transactions later.
     pub(super) fn flush(&mut self, now: Millis) {
         // Socket writes take time, so start with the learner that forwarded the most recent request. Its client is
         // probably waiting.
@@ -293,8 +294,8 @@ impl Learners {
             if let Some(id) = next
                 && let Some(learner) = self.links.get_mut(&id)
             {
-                // If the connection is still busy with earlier packets, flushing only adds to its queue. That costs no
-                // socket write, so do not count it toward the limit of one write per millisecond.
+                // `turns` limits the rate of socket writes. If the connection is still sending earlier packets, this
+                // flush only queues more data and makes no write, so it does not use up a turn.
                 turns -= u64::from(!learner.link.is_sending());
                 learner.flush(&mut self.broadcasts);
                 self.last_turn = Some((id, now));
@@ -487,8 +488,8 @@ mod tests {
                 session: SessionId(zxid.0),
                 valid: true,
             };
-            // Both learners read their proposals and commits from one shared buffer. The second learner gets no COMMIT
-            // packets, so it has to skip parts of that buffer.
+            // Send the proposal to both learners, but the commit only to the first. Both packets go into one shared
+            // buffer, so this tests that a learner skips packets that are not meant for it.
             let mut sent = vec![(one, proposal.clone()), (two, proposal), (one, commit)];
             if zxid.0 % 7 == 0 {
                 sent.extend([(one, valid), (two, LeaderMessage::Ping { zxid })]);

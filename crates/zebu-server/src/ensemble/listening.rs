@@ -15,8 +15,8 @@ const BACKLOG: i32 = 128;
 pub(super) struct Opened {
     /// The listening sockets, each with the address that was requested.
     pub(super) listeners: Vec<(SocketAddr, TcpListener)>,
-    /// At most one error per host. A host has an error if its name does not resolve, if none of its addresses could be
-    /// bound, or if one of its addresses is already in use.
+    /// One error for each host that failed. A host fails if its name does not resolve, if none of its addresses can be
+    /// bound, or if any of them is already in use.
     pub(super) failures: Vec<io::Error>,
 }
 

@@ -108,9 +108,8 @@ impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
     pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // Port probes start neither a TLS handshake nor a SASL exchange, so a peer that did may be a ZooKeeper
-            // server. `received` is no help in these cases, because the handshake or SASL bytes have already been
-            // removed from it.
+            // A peer that started a TLS handshake or a SASL exchange is not a port probe, and could be a ZooKeeper
+            // server. Do not inspect `received` for such a peer, because its first bytes have already been consumed.
             Self::Tls(_) | Self::Slow(_) => CallerKind::Unknown,
             Self::Unauthenticated(Unauthenticated::Missing | Unauthenticated::Closed | Unauthenticated::Io(_)) => {
                 CallerKind::judge(received)

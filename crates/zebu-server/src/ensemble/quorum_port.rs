@@ -107,8 +107,8 @@ impl Drop for Learner {
 }
 
 impl QuorumPort {
-    /// Starts listening for learners on the addresses in `places`. `number` is an id for this opening of the port, not
-    /// a TCP port number. The port's events carry it, so that late events from an earlier port can be ignored.
+    /// Starts listening for learners on the addresses in `places`. `number` identifies this listener; it is not a TCP
+    /// port number. Every event includes `number`, so that late events from a previous listener can be ignored.
     pub(crate) fn open(
         runtime: &Handle,
         shared: &Arc<Shared>,
@@ -474,8 +474,8 @@ mod tests {
         })
     }
 
-    /// Closes a port and waits for its tasks to end. Call this before stopping the server. `Server::stop` blocks the
-    /// test's only thread while it waits for these tasks, so they could not run and the wait would time out.
+    /// Closes a port and waits for its tasks to end. Call this before `Server::stop`, or that call will time out. It
+    /// waits for the same tasks, but blocks the only thread that can run them.
     async fn close(open: watch::Sender<()>) {
         let port = QuorumPort { open };
         port.close();
@@ -498,9 +498,9 @@ mod tests {
         close(open).await;
     }
 
-    /// The node thread may leave the last commits for the connection's task to send, for example when TLS is in use.
-    /// The learner must receive them even if the port is closed right afterwards, and even if the learner is still
-    /// sending packets.
+    /// Commits can still be queued for a learner when the port is closed, for example on a TLS connection, which the
+    /// node thread cannot write to directly. The learner must receive them all, even if it is still sending packets of
+    /// its own.
     #[tokio::test]
     async fn a_learner_is_sent_everything_though_the_port_is_closed() {
         const LAST_BYTES: usize = 8 << 20;

@@ -26,8 +26,8 @@ use crate::random::{Random, random_seed};
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
-/// How many bytes of transactions this server's log may lag by while the other servers keep committing. At 100 MB/s,
-/// this is enough for a two-second disk stall.
+/// Maximum size of the transactions that are waiting to be written to this server's log, in bytes. This backlog lets
+/// the other servers keep committing while the local disk stalls. At 100 MB/s, it covers a two-second stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
 
 /// The history that a server has on disk.
@@ -216,9 +216,9 @@ mod tests {
     use super::*;
     use crate::Server;
 
-    /// If startup fails, the Tokio runtime that serves the ports is dropped inside the calling task. This must not
-    /// panic, as it would with a plain Tokio runtime, and it must leave the data directory unlocked for the next
-    /// attempt.
+    /// A failed start must not panic when `Server::start` is called from an async task. The risk is that the server
+    /// drops its own Tokio runtime, and Tokio normally panics if that happens inside a task. A failed start must also
+    /// unlock the data directory for the next attempt.
     #[tokio::test]
     async fn a_task_can_try_again_and_again_to_start_a_member_whose_election_port_is_taken() {
         let dir = tempfile::tempdir().unwrap();

@@ -23,8 +23,8 @@ const PARTS_KEPT_MAX: usize = 16;
 /// refers to it.
 pub(crate) struct Broadcast {
     chunk: Arc<Chunk>,
-    /// Newly encoded packets that connections cannot read yet. They will be appended to the current chunk at offset
-    /// `open_at`.
+    /// Write buffer for newly encoded packets. Connections cannot read these packets until `seal` appends them to
+    /// `chunk`. `open_at` is the offset that the first one will have there.
     open: BytesMut,
     open_at: usize,
     /// Type and zxid of the last packet. If another learner receives the same packet, the encoded bytes are reused.
@@ -36,7 +36,8 @@ pub(crate) struct Broadcast {
 }
 
 struct Chunk {
-    /// Buffers of encoded bytes, each with its end offset in the chunk.
+    /// The chunk's contents, split into consecutive pieces. Each piece is paired with the offset at which it ends. For
+    /// example, pieces of 100 and 50 bytes have the offsets 100 and 150.
     parts: Mutex<Vec<(usize, Bytes)>>,
     held: Arc<AtomicUsize>,
 }
@@ -96,9 +97,9 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Adds the most recently appended packet to `section`, a range of consecutive packets. If the packet does not
-    /// directly follow that range, starts a new range and returns the old one. Call [`Broadcast::seal_for`] before
-    /// reading the packets in a range.
+    /// Extends a learner's range of pending packets, `section`, to include the stream's newest packet. A range cannot
+    /// have gaps. If the packet is not adjacent to the range, `section` restarts at that packet and the old range is
+    /// returned. Call [`Broadcast::seal_for`] on a range before reading from it.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -116,8 +117,9 @@ impl Broadcast {
         })
     }
 
-    /// Ensures that connections can read the packets in `section`. Newly encoded packets are in a private write buffer,
-    /// and must first be moved to the shared chunk. Does nothing if `section` comes from a different `Broadcast`.
+    /// Makes a range of packets readable by connections. New packets start out in this stream's write buffer, which
+    /// connections cannot access, so this moves them to shared storage. Does nothing if the range belongs to another
+    /// stream.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();

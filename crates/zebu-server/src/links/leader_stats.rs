@@ -72,7 +72,7 @@ impl LeaderStats {
         }
     }
 
-    /// Stores which server this learner receives transactions from.
+    /// Records the id of the server that sends this learner its transactions.
     pub(crate) fn set_master(&self, sid: Sid) {
         self.master.store(sid.0, Ordering::Relaxed);
     }
@@ -101,7 +101,8 @@ impl LeaderStats {
         }
     }
 
-    /// Returns the sizes of the last, smallest and largest proposal since this server became the leader.
+    /// Returns the latest, minimum and maximum proposal sizes since this server became the leader or the statistics
+    /// were reset.
     pub(crate) fn proposals(&self) -> Sizes {
         *self.proposals.lock()
     }

@@ -25,9 +25,9 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per connection. The limit is checked whenever a packet is queued for this connection
-/// alone, but shared packets count toward it too. A learner forwards all of its clients' writes over one connection,
-/// and they can total 256 MiB (see `limits.rs`). This limit must be higher than that.
+/// Maximum number of unsent bytes per connection. It must exceed 256 MiB, because a learner can forward that much in
+/// client writes over its one connection (see `limits.rs`). Packets that are broadcast to several learners count toward
+/// the limit, but it is checked only when a non-broadcast packet is queued.
 const OWN_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -55,7 +55,7 @@ pub(crate) struct Link {
     pub(crate) established: WallMillis,
     /// The learner's server id (sid), once it has been received.
     sid: OnceLock<Sid>,
-    /// Whether the learner's completed synchronization has been logged.
+    /// Set once the server has logged the message that this learner is in sync, so that the message appears only once.
     is_reported: AtomicBool,
     queue: Mutex<Queue>,
     wake: Notify,
@@ -84,8 +84,8 @@ struct Queue {
     bytes: usize,
     packets: Outgoing,
     is_over: bool,
-    /// Whether the node thread is about to queue and flush more packets. Until then, the queue does not count as
-    /// drained.
+    /// Set when the node thread has more packets to add, and cleared by its next flush. While this is set,
+    /// `Link::drained` keeps waiting even if the queue is empty.
     awaits_flush: bool,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
@@ -135,8 +135,8 @@ impl Buf for Parts {
 /// A captured tree to send to a learner.
 pub(crate) struct TreeSource {
     pub(crate) capture: Capture,
-    /// Identifies the tree from which the point-in-time view in `capture` was taken. [`Applied::tree_generation`]
-    /// returns a different number once that tree has been replaced.
+    /// The value of [`Applied::tree_generation`] when `capture` was taken. If the current value differs, the server has
+    /// replaced its whole tree and the capture is no longer valid.
     pub(crate) generation: u64,
 }
 
@@ -344,8 +344,8 @@ impl Link {
         self.queue.lock().is_sending
     }
 
-    /// Announces that more packets are about to be queued and flushed. Until that flush, [`Link::drained`] keeps
-    /// waiting even if the queue is empty.
+    /// Makes [`Link::drained`] wait for the next flush, even if the queue is empty now. Call this when more packets are
+    /// about to be queued.
     pub(crate) fn expect_flush(&self) {
         self.queue.lock().awaits_flush = true;
     }
@@ -459,7 +459,7 @@ impl Link {
         self.has_moved.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether a tree transfer has made progress since the last call. [`Link::moved`] records such progress.
+    /// Returns whether any part of a snapshot has been sent or received on this connection since the last call.
     pub(crate) fn take_progress(&self) -> bool {
         self.has_moved.swap(false, Ordering::Relaxed)
     }

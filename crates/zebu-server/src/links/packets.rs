@@ -8,7 +8,7 @@ use zebu_proto::Zxid;
 
 use crate::stats::LearnerQueue;
 
-/// Sampling interval for the time that packets wait in the send queue, in packets. Source:
+/// One in this many packets is timed, to measure how long packets wait in the send queue. Source:
 /// `LearnerHandler.markerPacketInterval`.
 const MARK_INTERVAL: u64 = 1000;
 /// When [`Outgoing::writing`] becomes empty, its capacity is shrunk to this many elements.
@@ -16,7 +16,7 @@ const PORTIONS_KEPT: usize = 64;
 /// Value of [`Traffic::last_zxid`] before the first packet with a zxid.
 const NO_ZXID: i64 = -1;
 
-/// A summary of consecutive packets in a queue: their number and their last zxid.
+/// A summary of consecutive packets in a queue: how many there are, and the last zxid among them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Packets {
     count: u32,
@@ -36,7 +36,7 @@ impl Packets {
         Self::one(Zxid(zxid.map_or(0, |zxid| i64::from_be_bytes(*zxid))))
     }
 
-    /// Extends this summary to cover `next`, the following packets in the queue.
+    /// Merges `next` into this summary. The packets in `next` must come later in the queue.
     pub(crate) const fn extend(&mut self, next: Self) {
         self.count = self.count.saturating_add(next.count);
         if next.last > 0 {

@@ -40,8 +40,8 @@ impl Transport {
     /// If the other end has aborted the TLS connection.
     pub(crate) async fn finish(self) -> io::Result<()> {
         match self {
-            // Closing the socket is safe: the kernel would reset the connection only if there were unread data, and the
-            // other end sends nothing before it has received the message.
+            // Plain TCP needs no wait. Closing a socket can lose our last message only if unread input makes the kernel
+            // reset the connection. There is no unread input, because the peer stays silent until our message arrives.
             Self::Plain(_) => Ok(()),
             Self::Tls(stream) => finish(*stream).await,
         }

@@ -146,7 +146,8 @@ fn by(label: &str, name: &str) -> String {
     key + name
 }
 
-/// Sums the values of labels that map to the same key, such as `my-app` and `my_app`.
+/// Converts each label to a metric key, and sums the values that end up with the same key. For example, the labels
+/// `my-app` and `my_app` collide, because `-` becomes `_` in a key.
 fn united<V: Unite>(name: &str, values: Vec<(String, V)>) -> BTreeMap<String, V> {
     let mut united = BTreeMap::new();
     for (label, value) in values {

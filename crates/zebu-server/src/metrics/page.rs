@@ -23,8 +23,8 @@ pub(crate) struct Wanted {
 /// A sample label, as a name and a value.
 pub(super) type Label<'a> = (&'static str, &'a str);
 
-/// Name of the Prometheus label that tells apart the samples of one metric. Its value is the name of a top-level node,
-/// or a server id.
+/// Name of the Prometheus label for metrics that are broken down by top-level znode or by server. The label's value is
+/// the znode's name or the server id.
 const KEY: &str = "key";
 
 /// Metric type.
@@ -102,8 +102,8 @@ impl Page<'_> {
         }
     }
 
-    /// Adds a metric with its description and samples. Adds nothing if the collector has not requested any of the
-    /// samples.
+    /// Adds a metric with its description and samples. A scrape request can ask for specific samples by name. If that
+    /// filter excludes all of this metric's samples, the metric is omitted.
     pub(super) fn add(&mut self, name: &str, kind: Kind, help: &str, add: impl FnOnce(&mut Samples<'_>)) {
         let has_total = kind == Kind::Counter && self.wanted.names == MetricNames::Release310;
         let base = if has_total {
@@ -167,8 +167,9 @@ impl Samples<'_> {
         let _ = writeln!(self.text, "{end} {value}");
     }
 
-    /// Adds a summary's samples. `shares` holds indexes into [`SHARES`]. As in Java, the quantiles cover only the last
-    /// few minutes, and are `NaN` if nothing was measured in that window. The sum and count are cumulative.
+    /// Adds a summary's quantiles, sum and count. `shares` selects the quantiles to report, as indexes into [`SHARES`],
+    /// the list of available quantiles. As in Java, quantiles cover only the last few minutes, and are `NaN` if nothing
+    /// was measured in that time. The sum and count are cumulative.
     fn figures(&mut self, figures: &Figures, shares: &[usize], label: Option<&str>) {
         let reading = &figures.reading;
         let labels: Vec<Label<'_>> = label.map(|label| (KEY, label)).into_iter().collect();

@@ -146,8 +146,8 @@ impl NodeTimes {
             LeaderMessage::Proposal { zxid, txn } | LeaderMessage::Inform { zxid, txn } => Some((*zxid, &txn[..])),
             _ => None,
         });
-        // If none of the messages is a proposal, this server is an observer, which receives only committed
-        // transactions.
+        // Followers receive transactions as PROPOSAL packets, and observers as INFORM packets. So if `said` has no
+        // proposal, any transactions in it were sent to an observer.
         let is_observer = !said
             .iter()
             .any(|message| matches!(message, LeaderMessage::Proposal { .. }));

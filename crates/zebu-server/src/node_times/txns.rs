@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use zebu_proto::{WallMillis, Zxid};
 
-/// Maximum number of tracked portions, which are groups of consecutive transactions. Usually, one portion is added per
-/// millisecond. At this limit, the oldest portions are dropped and go unmeasured.
+/// Maximum number of transaction batches (`Portion`s) being timed at once. Usually, one batch is added per millisecond.
+/// Beyond this limit, the oldest batches are dropped without being measured.
 const PORTIONS_MAX: usize = 4096;
 /// Only one in this many transactions has its timestamp decoded, because decoding all of them has a measurable cost.
 /// The transactions in between are assumed to have the same timestamp.
@@ -44,15 +44,16 @@ pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
     /// Total number of entries removed from the front of `portions` so far.
     removed: usize,
-    /// For each processing stage, the total number of `portions` entries that have reached it, including entries that
-    /// have since been removed.
+    /// The number of transaction batches that have reached each `Stage` so far. The counts include batches that are no
+    /// longer in `portions`.
     reached: [usize; 4],
 }
 
 impl TxnsInFlight {
-    /// Starts tracking `txns`, which must follow the transactions already tracked. Transactions with about the same
-    /// timestamp form one [`Portion`], and `measure` is called once for each new portion. `arrived` is the time at
-    /// which the transactions were received from the leader. Pass `None` if this server created them.
+    /// Starts timing `txns`, which must come after all transactions added earlier. Transactions with about the same
+    /// timestamp are grouped into a batch (a [`Portion`]). Each new batch is passed to `measure`, so that the caller
+    /// can record its latency. `arrived` is the time of receipt from the leader, or `None` if this server created the
+    /// transactions.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,

@@ -15,7 +15,7 @@ fn member(lines: &str) -> Result<Vec<String>, String> {
     })
 }
 
-/// Checks that the configuration names all files that the security features in `lines` need.
+/// Runs the startup check for missing security files, such as key stores, on a configuration that contains `lines`.
 fn check_files(lines: &str) -> Result<Vec<String>, String> {
     load_with(lines, |file| {
         let (draft, settings) = reading::read(Some(file), &SystemProperties::default())?;

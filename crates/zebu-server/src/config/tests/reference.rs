@@ -54,8 +54,8 @@ fn default_of(key: &Key, defaults: &Config) -> String {
     let upper = plain.to_uppercase();
     let mut texts = vec![plain.to_owned(), plain.to_lowercase(), upper];
     if debug == plain && plain.starts_with(char::is_uppercase) {
-        // The default is the name of an enum variant. In Java's configuration, hash function names are uppercase and
-        // all other names are lowercase.
+        // The default was printed as a Rust enum variant, so convert it to Java's spelling. Java writes hash function
+        // names in uppercase and all other values in lowercase.
         texts.remove(0);
         texts.sort_by_key(|text| text.contains(|c: char| c.is_ascii_digit()) != text.contains(char::is_uppercase));
     }

@@ -487,7 +487,8 @@ fn collector_of_spans_may_come_from_the_environment() {
         endpoint(load("http://c:4318", line)).as_deref(),
         Some("http://[::1]:1/x/v1/traces")
     );
-    // Both the endpoint and any invalid value are logged, so neither may contain the password.
+    // A password in the OTLP collector's URL must never reach the log. The server logs the URL whether it is valid or
+    // not, so check both cases.
     assert_eq!(
         endpoint(load("http://ann:secret@c", "")).as_deref(),
         Some("http://c/v1/traces")

@@ -128,7 +128,8 @@ impl Refusal {
             Self::Unprotected(Unprotected::Unauthenticated(Unauthenticated::Closed | Unauthenticated::Io(_))) => {
                 CallerKind::Probe
             }
-            // The sender may be a server, because its initial message was valid.
+            // Authentication failed, but the initial message was valid. This could be a real ZooKeeper server, so the
+            // failure is worth logging.
             Self::Unprotected(Unprotected::Unauthenticated(_)) => CallerKind::Unknown,
             Self::Unprotected(unprotected) => unprotected.caller(received),
             _ => CallerKind::judge(received),

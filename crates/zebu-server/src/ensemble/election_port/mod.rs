@@ -143,9 +143,10 @@ impl ElectionPort {
         }
     }
 
-    /// Moves the election port to new addresses, in the background. Once a new address is bound, this server closes the
-    /// old addresses and announces the new ones on later connections. It also does so if a new address is in use, so
-    /// that two servers can swap addresses. Addresses that cannot be bound are retried.
+    /// Moves the election port to new addresses in the background, retrying any that cannot be bound. The switch
+    /// happens as soon as one new address is bound: the server closes the old addresses and advertises the new ones
+    /// from then on. If a new address is already in use, the server switches without waiting. This lets two servers
+    /// swap addresses.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.
@@ -260,8 +261,8 @@ impl Inner {
         }
     }
 
-    /// Makes one attempt to move the election port: binds the new addresses, then closes the old ones if appropriate.
-    /// Returns the errors for the new addresses that could not be bound yet.
+    /// Makes one attempt to bind the election port's new addresses. Closes the old addresses if a new one is bound or
+    /// turns out to be in use. Returns the errors for the addresses that could not be bound.
     fn move_own(
         self: &Arc<Self>,
         addresses: &[HostPort],

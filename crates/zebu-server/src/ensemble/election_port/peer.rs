@@ -1,6 +1,6 @@
 //! The per-peer task, which owns the connection to the peer and makes all connection attempts.
 //!
-//! In this file, "larger peer" and "lower peer" refer to how the peer's sid compares with this server's.
+//! In this file, a peer is called "larger" if its server id is greater than this server's id.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -100,8 +100,8 @@ pub(super) struct PeerTask {
     /// Number of consecutive failed connection attempts. An attempt also counts as failed if the connection closes
     /// within a second ([`WORTHWHILE`]) without delivering an election message.
     failures: u32,
-    /// When the last working connection to the peer ended, or when this task started. A long absence causes one warning
-    /// in the log, and this field is then set to `None`.
+    /// The time since which the peer has had no working connection. Initially, this is the task's start time. If the
+    /// peer is gone for too long, a warning is logged and this field is cleared so that the warning is not repeated.
     away_since: Option<Instant>,
 }
 
@@ -413,7 +413,7 @@ impl PeerTask {
         if self.is_larger() {
             self.is_calling_back_until = Some(now + CALL_BACK_GRACE);
         }
-        // Also report a peer as unreachable if it keeps accepting connections only to close them.
+        // A peer that repeatedly accepts a connection and then drops it right away also counts as unreachable.
         if self.is_stranger() || !self.has_something_to_say() || self.failures > 1 {
             self.report(false);
         }

@@ -169,7 +169,8 @@ const fn detailed(name: &'static str, unit: Unit, meaning: &'static str, read: f
     row(name, unit, meaning, Source::Detailed(read))
 }
 
-/// Creates the row for a counter of events that never happen in zebu.
+/// Creates a placeholder, always zero, for a counter that Java ZooKeeper has but zebu does not use. `why` gives the
+/// reason.
 const fn no_counter(name: &'static str, why: &'static str) -> Metric {
     Metric {
         is_unused: true,

@@ -3,8 +3,8 @@
 use super::*;
 use crate::ensemble::protection_tests::sasl;
 
-/// A peer with a lower sid sends its initial message and disconnects without authenticating. The server under test must
-/// connect back to that peer only if SASL is optional.
+/// A peer with a lower sid sends its initial message and disconnects without authenticating. If SASL is optional, the
+/// server must connect back to that peer. If SASL is required, it must not.
 #[tokio::test]
 async fn a_lower_server_without_sasl_is_called_back_unless_sasl_is_required() {
     for is_required in [false, true] {
