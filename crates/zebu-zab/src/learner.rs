@@ -40,8 +40,8 @@ pub enum LearnerEffect {
     /// Read a full tree from the leader connection, replacing the current tree. Then call
     /// [`Peer::snapshot_loaded`](crate::Peer::snapshot_loaded).
     LoadSnapshot,
-    /// The driver must write the loaded tree to disk, replacing the old log and snapshots. It must also raise
-    /// `currentEpoch` to the epoch of the tree's last transaction, and then call
+    /// Write the tree received from the leader to disk, replacing the old log and snapshots. Also raise `currentEpoch`
+    /// to the epoch of the tree's last transaction. Then call
     /// [`Peer::snapshot_installed`](crate::Peer::snapshot_installed).
     InstallSnapshot(Zxid),
     /// Append a transaction to the log. Call [`Peer::flushed`](crate::Peer::flushed) when it is durable.
@@ -68,8 +68,8 @@ enum Stage {
     Syncing,
     /// Writing the received tree to disk.
     Installing,
-    /// Appending the leader's history to the log, one epoch at a time. Each new epoch is saved as `currentEpoch` before
-    /// its first transaction is appended.
+    /// The learner is appending the leader's history to its log, one epoch at a time. It saves each new epoch as
+    /// `currentEpoch` before appending that epoch's first transaction.
     Logging,
     /// Saving the given epoch as `currentEpoch`.
     SavingCurrent(Epoch),
@@ -131,8 +131,8 @@ pub struct Learner {
     reconfigs: VecDeque<Reconfig>,
     /// The last transaction that is durable on this server.
     flushed: Zxid,
-    /// Last proposal for which this server has sent its own ACK, as opposed to the single ACK that covers the leader's
-    /// whole history.
+    /// The last proposal that this server has acknowledged individually. Transactions received during synchronization
+    /// are acknowledged together, by one ACK for `NEWLEADER`. That ACK does not advance this field.
     acked: Zxid,
     #[cfg(feature = "faults")]
     takes_any_epoch: bool,
@@ -194,7 +194,7 @@ impl Learner {
         self.stage == Stage::Introduced
     }
 
-    /// Returns whether the leader's whole history and its epoch are durable.
+    /// Returns whether this server has saved the leader's whole history and the leader's epoch to its own disk.
     pub(crate) const fn has_stored_history(&self) -> bool {
         matches!(self.stage, Stage::Acknowledged | Stage::Broadcast)
     }
@@ -462,9 +462,9 @@ impl Learner {
 
     /// Accepts a proposal. Returns `false` if the proposal is a duplicate or out of order.
     fn proposal(&mut self, proposal: Proposal, out: &mut Effects) -> bool {
-        // Ignore two kinds of duplicate that Java leaders send. The first is a transaction that is already in the tree.
-        // The second repeats the previous zxid: a Java leader logs an undecodable request as a failed transaction
-        // without assigning a new zxid.
+        // Java leaders send two kinds of duplicate, and both are ignored. One is a transaction that is already in the
+        // tree. The other is a transaction with the same zxid as the previous one. This happens when a Java leader
+        // cannot decode a request: it logs a failed transaction but does not assign a new zxid.
         if self.stage == Stage::Syncing && (proposal.zxid <= self.history.last() || proposal.zxid == self.last) {
             return false;
         }
@@ -550,11 +550,13 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration that the leader sent with `NEWLEADER`, unless it is still only a proposal. A
-    /// proposed change takes effect when its commit arrives, although Java ZooKeeper activates it at once. The
-    /// configuration's version is the zxid of the change. The change is still a proposal if that zxid is an uncommitted
-    /// transaction of the current epoch. Older changes were committed along with the leader's history. Searching the
-    /// pending proposals would not work, because observers never receive proposals.
+    /// Activates the configuration that the leader sent with `NEWLEADER`, if it is committed. Otherwise it is activated
+    /// later, when its commit arrives. Java ZooKeeper activates it at once in both cases.
+    ///
+    /// The configuration's version is the zxid of the change, so the version shows whether the change is committed.
+    /// Changes from earlier epochs were committed along with the leader's history. A change from the current epoch is
+    /// compared with the last committed zxid. Looking for the change among the pending proposals would not work,
+    /// because observers never receive proposals.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -568,9 +570,8 @@ impl Learner {
         }
     }
 
-    /// Asks the driver to save the configuration received from the leader. This must happen before the leader's
-    /// snapshot or epoch is saved. With those on disk, this server could win an election, and would need the
-    /// configuration to lead.
+    /// Requests that the leader's configuration be saved. Call this before saving the leader's snapshot or epoch. As
+    /// soon as either is on disk, this server could win an election, and it must then know the right configuration.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
@@ -616,9 +617,9 @@ impl Learner {
         self.check_logged(out);
     }
 
-    /// Plans the next step in writing the leader's history to the log. Returns the zxid to append up to, and the epoch
-    /// to save as `currentEpoch` afterwards. A step ends before the first transaction of a later epoch. The last step
-    /// ends with the history, and saves the leader's epoch.
+    /// Plans the next step in writing the leader's history to the log, which is done one epoch at a time. Returns the
+    /// last zxid to append in this step, and the epoch to save as `currentEpoch` afterwards. That is the epoch of the
+    /// next transaction in the history, or the leader's epoch if no transactions remain.
     fn next_part(&self) -> (Zxid, Epoch) {
         let current = self.own.current_epoch;
         let index = self

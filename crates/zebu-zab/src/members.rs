@@ -13,8 +13,9 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that other servers have reported. A server elected by the voters of this configuration may
-    /// lead. However, decisions do not need a quorum of those voters.
+    /// A newer configuration that this server has only heard about from other servers. This server accepts a leader
+    /// elected by that configuration's voters. However, the configuration adds no quorum requirement, for example for
+    /// committing a transaction.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -32,8 +33,8 @@ impl Members {
         }
     }
 
-    /// Creates a membership that can be reconfigured at runtime (`reconfigEnabled`). `last_seen` is the newest
-    /// configuration change not known to be committed.
+    /// Creates a membership that can be reconfigured at runtime (`reconfigEnabled`). `last_seen` is the most recently
+    /// proposed configuration, which may still be uncommitted.
     #[must_use]
     pub fn dynamic(committed: Arc<QuorumConfig>, last_seen: Option<Arc<QuorumConfig>>) -> Self {
         let mut members = Self {
@@ -111,14 +112,14 @@ impl Members {
     /// Forgets a configuration change whose transaction is missing from the log. `last` is the log's last zxid. Returns
     /// whether a change was forgotten.
     ///
-    /// A committed change cannot be lost this way. A majority of voters has logged any committed change, so a server
-    /// without it cannot win an election. Java ZooKeeper never forgets such a change and keeps requiring a quorum of
+    /// This cannot lose a committed change. A committed change is in the logs of a majority of voters, so a server that
+    /// lacks it cannot win an election. Java ZooKeeper never forgets a proposed change, and keeps requiring a quorum of
     /// the proposed configuration. That can leave an ensemble without a leader.
     pub fn forget_unlogged(&mut self, last: Zxid) -> bool {
         self.has_unlogged(last) && self.last_seen.take().is_some()
     }
 
-    /// Returns whether the last proposed configuration change is missing from a log whose last zxid is `last`.
+    /// Returns whether the pending configuration change is missing from the log. `last` is the zxid where the log ends.
     #[must_use]
     pub fn has_unlogged(&self, last: Zxid) -> bool {
         let change = self.last_seen.as_ref().map(|config| Zxid(config.version.0));
@@ -152,13 +153,13 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether this server should adopt a committed configuration reported by another server. `version` is the
-    /// reported configuration's version. `own` is the version of the configuration stored in this server's data. Only a
-    /// version higher than this server's committed version is adopted.
+    /// Returns whether this server should adopt a committed configuration that another server has reported. The
+    /// reported `version` must be newer than this server's committed configuration.
     ///
-    /// A configuration older than `own` is ignored. This guards against a removed server that restarts with an
-    /// unversioned configuration. That server could otherwise re-form the old ensemble together with servers that never
-    /// learned of its removal. The rule does not apply while `own` may still be uncommitted.
+    /// The server's tree also records a configuration version, passed as `own`. A report older than that is ignored,
+    /// unless the tree's configuration may still be uncommitted. This check matters when a removed server restarts with
+    /// an unversioned configuration. Without the check, it could re-form the old ensemble with servers that never
+    /// learned of its removal.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -198,10 +199,9 @@ impl Members {
         self.configs().all(|config| config.contains_quorum_where(&has))
     }
 
-    /// Returns whether the servers that satisfy `has` form a quorum in both the committed and the last proposed
-    /// configuration, with one exception to [`Members::all_quorums`]. In a configuration with two voters, `survivor` is
-    /// a quorum by itself if the other voter is gone. Use this only if the external tie-breaker (the oracle) allows
-    /// `survivor` to continue alone.
+    /// Like [`Members::all_quorums`], but lets one of two voters continue alone. In a two-voter configuration,
+    /// `survivor` counts as a quorum by itself if the other voter is gone. Use this only with the permission of the
+    /// oracle, which is the external tie-breaker.
     ///
     /// Source: `QuorumOracleMaj.containsQuorum`.
     pub(crate) fn all_quorums_for_survivor(
@@ -239,8 +239,8 @@ fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bo
 }
 
 /// Returns whether the leader may keep its role under a new configuration. It must still be a voter, and its addresses
-/// must be unchanged. If the leader was not in the previous configuration, other servers already reach it at its new
-/// addresses.
+/// must be unchanged. The address check is skipped if the leader was not in the previous configuration, because the
+/// other servers are already using its new addresses.
 ///
 /// Source: `Leader.getDesignatedLeader`.
 pub(crate) fn may_stay(leader: Sid, before: &QuorumConfig, after: &QuorumConfig) -> bool {
@@ -294,8 +294,8 @@ mod tests {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);
         assert!(members.is_news(ConfigVersion(9), ConfigVersion(9)));
         assert!(!members.is_news(ConfigVersion(8), ConfigVersion(9)));
-        // Here the server's own configuration (version 9) may never have been committed. The server therefore adopts
-        // the older, committed version 8.
+        // In this second case, version 9 in the server's data is only a proposal and may never be committed. So the
+        // server adopts the committed version 8, even though it is older.
         let members = Members::dynamic(config(&[1, 2, 3], 0), Some(config(&[1, 4], 9)));
         assert!(members.is_news(ConfigVersion(8), ConfigVersion(9)));
     }

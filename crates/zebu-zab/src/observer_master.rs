@@ -31,7 +31,8 @@ enum Stage {
     },
     /// The follower is sending the history.
     CatchingUp,
-    /// The follower has sent the history, and forwards new transactions.
+    /// This follower has sent its history to the observer and is waiting for the acknowledgement. Meanwhile it forwards
+    /// new transactions.
     Syncing,
     /// The observer has the history.
     Synced,
@@ -89,7 +90,7 @@ pub struct ObserverMaster {
 type Effects = Vec<LeaderEffect>;
 
 impl ObserverMaster {
-    /// Creates an observer master for a server that is not yet following an established leader.
+    /// Creates the state that a follower needs to serve observers. It serves none until `begin` is called.
     pub(crate) const fn new(me: Sid, times: Times) -> Self {
         Self {
             me,

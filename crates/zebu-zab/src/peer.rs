@@ -36,8 +36,8 @@ pub struct PeerConfig {
     pub times: Times,
     /// Election timeouts.
     pub election: ElectionTimes,
-    /// Whether this server may have lost data: its data directory is empty, but the ensemble may not be. Such a server
-    /// must not vote until it has received a leader's history.
+    /// Whether this server may have lost data. Its data directory is empty, although other servers may have data. Such
+    /// a server must not vote until it has received a leader's history.
     pub is_untrusted: bool,
 }
 
@@ -76,7 +76,7 @@ pub enum Effect {
 #[derive(Debug)]
 enum Role {
     /// The server is between roles, waiting until all transactions logged in the previous role are durable and applied.
-    /// Holds the recent transactions, or `None` if they must be read from disk.
+    /// The field contains the recent transactions, or `None` if they must be read from disk.
     Settling(Option<RecentHistory>),
     Looking(RecentHistory),
     Leading(Leader),
@@ -113,18 +113,18 @@ pub struct Peer {
 pub struct Faults {
     /// This server hands over leadership when the counter (the low 32 bits of the zxid) reaches this value.
     pub counter_end: Option<u32>,
-    /// Whether this server ignores epoch order: it follows leaders of past epochs and, when leading, admits followers
-    /// that have accepted a later epoch.
+    /// Injects a bug: the server ignores the order of epochs. It follows leaders of past epochs. As leader, it admits
+    /// followers that have accepted a later epoch.
     pub goes_back: bool,
     /// Whether this server, as leader, sends commits to followers that are still being synchronized. Java leaders do
     /// this too.
     pub commits_early: bool,
-    /// Whether this server, as leader, may tell a learner to truncate its log back to a zxid that is not in that log.
-    /// Java leaders do this.
+    /// Injects a bug that Java leaders have: the leader sends TRUNC without making sure that the learner's log contains
+    /// the zxid to truncate to.
     pub truncates_anywhere: bool,
-    /// Whether this server, as a learner, forgets a proposed configuration change as soon as the leader reports an
-    /// older configuration. A correct learner keeps the change until the leader's snapshot has replaced the data on
-    /// disk, because the change's transaction is still in the log until then.
+    /// Injects a bug: the learner forgets a proposed configuration change too early, as soon as the leader sends an
+    /// older configuration. A correct learner waits until the leader's snapshot has replaced its data on disk. Until
+    /// then, the change is still in its log.
     pub forgets_changes: bool,
 }
 
@@ -193,9 +193,9 @@ impl Peer {
         Self { sync_limits, ..self }
     }
 
-    /// Limits how long an elected server waits for a quorum of voters to report their accepted epochs
-    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). Once the limit has passed, the server gives up leadership as soon as
-    /// a server that voted for it starts a new election. With no limit, it waits as long as a quorum is still possible.
+    /// Limits how long a new leader waits for a quorum to report their accepted epochs
+    /// (`zookeeper.leader.maxTimeToWaitForEpoch`). After that time, the leader steps down as soon as one of the servers
+    /// that elected it starts a new election. `None` turns this rule off.
     #[must_use]
     pub fn with_epoch_wait(self, ms_max: Option<u64>) -> Self {
         Self {
@@ -268,8 +268,8 @@ impl Peer {
         }
     }
 
-    /// Detects an outdated leader. This server refuses to join a leader if its own log has transactions from a later
-    /// epoch than the leader's. Returns that leader's epoch, or `None` if this server is not refusing any leader.
+    /// Returns the epoch of an outdated leader that this server refuses to join, if there is one. A leader is outdated
+    /// if this server's log has transactions from a later epoch than the leader's.
     #[must_use]
     pub fn older_leader(&self) -> Option<Epoch> {
         self.election.older_leader()
@@ -349,16 +349,16 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // A server that may have lost data is trusted again only after it has stored the leader's whole history. Saving
-        // the epoch is not enough: the history may include transactions from the new epoch, and those are logged only
-        // after the epoch is saved.
+        // A server that may have lost data can vote again once it has stored the leader's whole history. Saving the
+        // epoch is not enough. The history may include transactions from the new epoch, and those are logged only after
+        // the epoch is saved.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
     }
 
-    /// Reports that transactions held only in memory were lost when the data was reloaded from disk. `current_epoch` is
-    /// the epoch of the history on disk.
+    /// Resets this server's `currentEpoch` to the epoch of the data on disk. Call this when reloading from disk has
+    /// discarded transactions that existed only in memory, because the remaining data may be from an older epoch.
     pub const fn history_is_of(&mut self, current_epoch: Epoch) {
         self.own.current_epoch = current_epoch;
     }
@@ -372,9 +372,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // The truncation may have removed a configuration change from the log. Forget that change now, before logging
-        // anything else. A missing change is detected by comparing its zxid with the log's last zxid, so later
-        // transactions would hide the removal.
+        // If the truncation removed a configuration change from the log, forget the change now. The check is whether
+        // the log ends before the change's zxid. It would no longer work once newer transactions are appended.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -522,9 +521,10 @@ impl Peer {
         }
     }
 
-    /// Hands over leadership. The leader steps down with [`Effect::Settle`] once all proposals are committed and have
-    /// reached every follower, or after one tick at the latest. Do not propose anything after this call
-    /// ([`Leader::is_handing_over`]). A non-leader ignores the call and may stop at any time.
+    /// Makes the leader step down gracefully. It first waits, for at most one tick, until all proposals are committed
+    /// and have reached every follower. Then it gives up its role and emits [`Effect::Settle`]. Do not propose anything
+    /// after this call ([`Leader::is_handing_over`]). A server that is not the leader ignores the call and can be
+    /// stopped at any time.
     pub fn hand_over(&mut self, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.hand_over(now, effects));
     }
@@ -551,9 +551,9 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // Ignore the leader's configuration for now if this server knows a newer change. That change may still
-                // be on disk, so it must be remembered until the leader's snapshot is installed. After the
-                // installation, the learner emits `ConfigProposed` with the leader's configuration again.
+                // Do not replace a newer configuration change with the leader's older configuration yet. Until the
+                // leader's snapshot is installed, the change may still be in this server's log, and a crash would leave
+                // it there. The learner emits `ConfigProposed` again after the installation.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),

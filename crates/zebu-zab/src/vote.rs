@@ -9,15 +9,16 @@ pub(crate) struct Ballot {
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender uses a newer notification format (version 1 or later). Such servers update the epoch in their
-    /// vote after the leader's initial synchronization, and older servers do not. Epochs in votes are therefore
-    /// comparable between established servers only if this flag is the same for both.
+    /// Whether the sender uses a newer notification format (version 1 or later). Such a server updates the epoch in its
+    /// vote after the leader's initial synchronization, but an older server does not. An old and a new server can
+    /// therefore follow the same leader and still report different epochs.
     pub(crate) is_versioned: bool,
 }
 
 impl Ballot {
-    /// Returns whether two votes name the same leader and epoch. Election rounds and zxids are compared only if one of
-    /// the senders is still looking for a leader. Servers that already share a leader may remember different values.
+    /// Returns whether two votes name the same leader and epoch. If either sender is still looking for a leader, the
+    /// election rounds and zxids must match too. Otherwise these two fields are ignored, because they can differ
+    /// between servers that follow the same leader.
     ///
     /// Source: `Vote.equals`.
     pub(crate) fn agrees(&self, other: &Self) -> bool {

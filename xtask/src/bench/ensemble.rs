@@ -78,7 +78,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
         }
     }
     for loss in [Loss::Killed, Loss::Stopped, Loss::Frozen] {
-        // Repeat the frozen-leader test less often: followers need `syncLimit` ticks (ten seconds) to notice.
+        // Run fewer rounds with a frozen leader, because followers take ten seconds (`syncLimit`) to notice the freeze.
         let rounds = match loss {
             Loss::Frozen => bench.plan.failovers.div_ceil(4),
             Loss::Killed | Loss::Stopped => bench.plan.failovers,

@@ -183,7 +183,7 @@ impl Generator {
     }
 
     /// Connects mock observers to an idle leader whose last transaction is `zxid`. Some keep reading, and the rest
-    /// stall. After `seconds`, returns the fewest transactions that any of the reading observers has received.
+    /// stall. After `seconds`, returns how many transactions the slowest of the reading observers has received.
     ///
     /// # Errors
     /// When a mock observer that keeps reading loses its connection.

@@ -104,7 +104,7 @@ impl<'a> Life<'a> {
 
     /// Measures the memory of the idle server. For a JVM, measures it again after a full garbage collection.
     ///
-    /// A JVM's memory use includes garbage, which says little about its real needs. Zebu's figure is therefore compared
+    /// Uncollected garbage makes a JVM appear to need more memory than it does. Zebu's figure is therefore compared
     /// with Java's both before and after the collection.
     fn memory(&mut self, when: &str) -> Result<()> {
         let group = format!("memory, {when}");

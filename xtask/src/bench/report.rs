@@ -16,7 +16,7 @@ use super::environment::Environment;
 pub enum Better {
     /// Higher values are better, as for throughput.
     Higher,
-    /// Lower values are better, as for time and memory.
+    /// Lower values are better. Examples are time and memory use.
     Lower,
     /// Neither higher nor lower is better: the value describes the measurement, not a server's performance.
     Neither,
@@ -42,8 +42,8 @@ struct Row {
     metric: Metric,
     baseline: Vec<f64>,
     contender: Vec<f64>,
-    /// For each pair of measurements, the factor by which the server under test beats the reference server. Empty if
-    /// neither higher nor lower values are better.
+    /// How many times better the server under test did than the reference server, for each pair of measurements. Empty
+    /// for purely informational metrics (`Better::Neither`).
     ratios: Vec<f64>,
     /// Median of `ratios`, if there are any.
     median_ratio: Option<f64>,
@@ -74,7 +74,7 @@ impl Results {
         self.rows.is_empty()
     }
 
-    /// Adds a measurement. For each metric, the n-th value of one server forms a pair with the n-th value of the other.
+    /// Adds a measurement. The two servers' values for a metric are paired up in the order in which they are added.
     pub fn add(&mut self, seat: Seat, metric: Metric, value: f64) {
         let place = match self.rows.iter().position(|row| row.metric == metric) {
             Some(place) => place,

@@ -1,5 +1,5 @@
-//! Measures whether some clients or observers can hold up the others. Only zebu is measured, because the figures are
-//! checked against fixed limits rather than against Java ZooKeeper.
+//! Measures how much busy clients or stalled observers slow down a server for everyone else. Only zebu is measured,
+//! because the figures are checked against fixed limits rather than against Java ZooKeeper.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;

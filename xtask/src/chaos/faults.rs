@@ -229,9 +229,9 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Chooses the target of a full-disk fault: the first zebu server from index `target` on, or else `target` itself.
-    /// Java servers are avoided because they may never start again. After a partial write they append the same data
-    /// again, which corrupts the transaction log ("Unreasonable length").
+    /// Chooses the server whose disk will fill up: the next zebu server, starting at index `target`. Returns `target`
+    /// if all servers run Java. Java servers are avoided because they may never start again: after a partial write they
+    /// append the same data again, which corrupts the transaction log ("Unreasonable length").
     fn with_full_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
@@ -372,7 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // The ensemble did not recover. Restart servers to continue; each zebu restart counts as a violation.
+            // Recovery timed out, so restart servers. Having to restart a zebu server is recorded as a test failure.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();

@@ -47,8 +47,8 @@ pub(super) fn false_alarms(data: &Path) -> u64 {
 }
 
 impl Snapshot {
-    /// Parses a snapshot. Format: `jute` records `FileHeader`, `ACL`, `StatPersisted`, and
-    /// `SerializeUtils.serializeSnapshot`.
+    /// Parses a snapshot. The layout is defined by `SerializeUtils.serializeSnapshot`, and uses the `jute` records
+    /// `FileHeader`, `ACL` and `StatPersisted`.
     fn read(mut from: &[u8]) -> io::Result<Self> {
         const HEADER_BYTES: usize = 16;
         const SESSION_BYTES: usize = 12;
@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Writes a snapshot and returns how many false digest mismatches Java would report for it. The file is named after
-    /// zxid `name`. Its tree has transactions 1 to `txns`, and its digest claims to be for zxid `digest`.
+    /// Returns how many spurious digest mismatches Java would report when loading a test snapshot. `name` is the zxid
+    /// in the file name, `txns` is the last zxid applied to the tree, and `digest` is the zxid stored with the digest.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

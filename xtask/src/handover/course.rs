@@ -35,8 +35,8 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Uncommitted transactions that only the server under test may have logged. Each entry holds the number of
-    /// committed transactions in the log, and the zxids of the uncommitted ones that follow.
+    /// Proposals that were never committed but may still be in the log of the server under test. Each entry holds the
+    /// number of committed transactions before the proposals, and the proposals' zxids.
     tails: Vec<(usize, Vec<i64>)>,
     /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
@@ -54,7 +54,7 @@ pub(super) struct Counters {
     pub(super) client: SocketAddr,
     /// Number of spurious digest mismatches that the server counts each time it loads its data ([`super::alarm`]).
     pub(super) false_alarms: u64,
-    /// Whether the member might not apply a commit until the next one arrives. In Java ZooKeeper 3.8.0, the commit
+    /// Whether the server can get stuck on a commit until the next one arrives. In Java ZooKeeper 3.8.0, the commit
     /// thread can go to sleep just after a commit is queued (ZOOKEEPER-4537).
     pub(super) overlooks_commits: bool,
 }
@@ -75,7 +75,7 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
-    /// A short run that checks a server's data: the leader synchronizes it and commits two new transactions.
+    /// A short run that checks a server's data. The server synchronizes with the leader, then receives two commits.
     pub(super) const PROBE: Self = Self {
         missed: 0,
         way: None,
@@ -94,7 +94,7 @@ impl Knowledge {
         self.begins.insert(epoch, self.history.last());
     }
 
-    /// Simulates `count` commits while the server under test is down, spread over two new epochs.
+    /// Simulates `count` commits that the server misses while it is down. The commits are split between two new epochs.
     fn miss(&mut self, count: u32) {
         for part in [count.div_ceil(2), count / 2].into_iter().filter(|part| *part > 0) {
             let epoch = self.newest_epoch().max(self.promise.accepted) + 1;
@@ -115,10 +115,10 @@ impl Knowledge {
         })
     }
 
-    /// Checks that a restarted member still reports everything it has acknowledged.
+    /// Checks the epochs and last zxid that a restarted server reports against what it acknowledged earlier.
     ///
     /// # Errors
-    /// If the member has lost acknowledged data, or claims transactions that it lacks and could wrongly be elected.
+    /// If the server has lost acknowledged data, or overstates its history, which could win it an election.
     fn judge(&self, claim: &Claim) -> Result<Place> {
         let Promise {
             accepted,
@@ -167,7 +167,7 @@ impl Knowledge {
 
     /// Selects the synchronization method that a real leader would use.
     fn way(&self, place: Place) -> Way {
-        // Send a snapshot if the server would have to both truncate its log and receive new transactions.
+        // A real leader sends a snapshot if the follower both has uncommitted transactions and lacks committed ones.
         if place.1 > 0 && !self.history.after(place.0).is_empty() {
             Way::Tree
         } else {
@@ -189,7 +189,7 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // A leader's new epoch is the highest accepted epoch plus 1, and the simulated follower reported 0.
+            // The new epoch is the leader's accepted epoch plus 1, because the simulated follower reported epoch 0.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -202,8 +202,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Acts as the leader for one run of a newly started server, and checks the server's state. While waiting, calls
-    /// `look` repeatedly; it must return an error if the server has exited.
+    /// Acts as the leader for one run of a newly started server, and checks the server's state. `look` is a liveness
+    /// check that is polled while waiting for the server. It must return an error if the server has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,
@@ -224,7 +224,7 @@ impl Knowledge {
         for _ in 0..stretch.proposals {
             link.commit_next(&mut self.history)?;
         }
-        // Java ZooKeeper reloads its data after a truncation, so it counts each spurious digest mismatch twice.
+        // Java can report spurious digest mismatches whenever it loads a snapshot. A truncation causes a second load.
         let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
         let counters = Counters {
             false_alarms: counters.false_alarms * loads,
@@ -292,13 +292,13 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Copies the uncommitted transactions of earlier runs from `before`. A crash can happen before the server has
-    /// truncated them, so they may still be in its log.
+    /// Adds the uncommitted proposals from an earlier state, `before`, to this one. The server may have crashed before
+    /// truncating them, so they may still be in its log.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }
 
-    /// Returns the last committed transaction that the member has acknowledged and therefore must not lose.
+    /// Returns the newest zxid that the server must not lose: the last one that is both acknowledged and committed.
     pub(super) fn last_in_common(&self) -> i64 {
         match self.place(self.promise.last) {
             Some((common, more)) if more > 0 => self.history.up_to(common).last(),

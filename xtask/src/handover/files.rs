@@ -22,7 +22,7 @@ pub(super) enum Loss {
     HalfWritten,
     /// The power failed, and all unsynced data is lost.
     Unsynced,
-    /// The power failed. Unsynced file names remain, but unsynced bytes are lost.
+    /// The power failed. Unsynced directory entries survive, but unsynced file contents are lost.
     UnsyncedBytes,
     /// The power failed. Unsynced bytes remain, but unsynced file names are lost.
     UnsyncedNames,
@@ -67,7 +67,7 @@ impl Image {
             } else {
                 match fs::read(entry.path()) {
                     Ok(bytes) => self.files.insert(path, Arc::new(bytes)),
-                    // Skip this file, because a running server may have removed it in the meantime.
+                    // A running server may have removed the file since the folder was listed. If so, skip it.
                     Err(error) if error.kind() == ErrorKind::NotFound => continue,
                     Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
                 };
@@ -249,7 +249,7 @@ impl Disk {
         Ok(true)
     }
 
-    /// Renames a file. Returns `false` if both paths are outside the data folder.
+    /// Simulates a rename. Only the data folder is tracked, so a rename elsewhere is ignored and returns `false`.
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> Result<bool> {
         if self.names(from).is_none() && self.names(to).is_none() {
             return Ok(false);

@@ -24,7 +24,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects to the leader, retrying until its port is open. `look` must fail if the leader has exited.
+    /// Connects to the leader, retrying until its port is open. The callback `look` checks that the leader is running.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {

@@ -1,8 +1,8 @@
 //! An ensemble's committed transactions, each with the tree digest expected after applying it.
 //!
 //! Each transaction creates one child of the root, named after the transaction's zxid, and carries a digest of the
-//! whole tree. If a member misses a transaction or keeps a truncated one, it therefore counts a mismatch at the next
-//! transaction.
+//! whole tree. A server's tree is wrong if the server misses a transaction, or keeps one that it should have discarded.
+//! The server then reports a digest mismatch at the next transaction.
 //!
 //! Formats: `jute` records `TxnHeader`, `CreateTxn`, `TxnDigest`; `org.apache.zookeeper.server.DigestCalculator`.
 
@@ -117,7 +117,7 @@ impl History {
     /// Returns the snapshot that a leader sends after `SNAP`.
     pub(super) fn dump(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        // Zero sessions and zero ACLs. All nodes use the open ACL, which is not stored.
+        // Write an empty session table and an empty ACL table. All nodes use the open ACL, which needs no table entry.
         wire::int(&mut bytes, 0);
         wire::int(&mut bytes, 0);
         let creates = i32::try_from(self.txns.len()).unwrap_or(i32::MAX);
@@ -139,8 +139,8 @@ fn open_acl(bytes: &mut Vec<u8>) {
     wire::buffer(bytes, b"anyone");
 }
 
-/// Returns the sum of the digests of the root and `/zookeeper`. The root's digest depends on its children: `creates` is
-/// how many have been created, and `last` is the zxid that created the newest one.
+/// Returns the sum of the digests of the root and `/zookeeper`. The root's digest depends on its children. `creates` is
+/// the number of children created so far, and `last` is the creation zxid of the newest child.
 fn digest_of_built_in(creates: i32, last: i64) -> u64 {
     let digest = |path| Node::built_in(path, creates, last).digest();
     digest("").wrapping_add(digest("/zookeeper"))

@@ -107,12 +107,12 @@ impl Leader {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }
 
-    /// Returns whether a voter's history may be from a later epoch than this leader's. Such a voter could win an
-    /// election, and its history would then replace the transactions committed by this leader.
+    /// Returns whether a voter's history may be from a later epoch than this established leader's. Such a voter could
+    /// win an election and overwrite the transactions that this leader has committed.
     ///
-    /// An established leader refuses such a voter but does not step down. If a newer leader exists, this leader will
-    /// soon lose its quorum anyway. If none exists, the other servers were wiped or restored from a backup. An election
-    /// would then bring back the voter's pre-restore data.
+    /// The leader therefore refuses the voter but does not step down. There are two ways to get here. In the first, a
+    /// newer leader exists, and this leader will soon lose its quorum anyway. In the second, the other servers were
+    /// wiped or restored from a backup. Electing the voter would undo that wipe or restore.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -209,10 +209,10 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// Normally this server steps down, so that the voter with the longer history can be elected. There are two
-    /// exceptions. A zero-weight voter cannot lead, so the next election would have the same result. A server that
-    /// votes only in an uncommitted configuration may have transactions that can no longer be committed. For these two,
-    /// this server steps down only if it cannot reach a quorum without them.
+    /// Normally it must, so that the voter can be elected instead. That does not help with two kinds of voter. A
+    /// zero-weight voter cannot lead, so the next election would have the same result. A voter that is only in an
+    /// uncommitted configuration may have transactions that can no longer be committed. This server steps down for such
+    /// voters only if it needs their votes for a quorum.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

@@ -62,8 +62,8 @@ impl Leader {
     }
 
     /// Starts a new round of pings if `sync` requests are waiting and the previous round is complete. A round confirms
-    /// leadership only for requests that arrived before it began. All later requests wait for the next round together.
-    /// With one round per request, clients that send nothing but `sync` could overload all learners.
+    /// leadership only for requests that arrived before it began, so later requests share the next round. If each
+    /// request had its own round, clients could overload the learners just by sending `sync`.
     fn ping_for_syncs(&mut self, out: &mut Effects) {
         if self.sync_round.is_some_and(|round| !self.has_answered(round)) {
             return;
@@ -173,10 +173,10 @@ impl Leader {
             self.close(id, why, out);
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
-            // When checking for a quorum, also count followers that are still synchronizing, as Java's `Leader.lead`
-            // does. While they follow this server, no other server can get a quorum. Resigning would disconnect the
-            // clients and restart any snapshot transfer. Failed followers eventually time out; until then, commits may
-            // be delayed.
+            // Followers that are still synchronizing count towards the quorum here, as in Java's `Leader.lead`. This is
+            // safe, because no other server can get a quorum while they follow this leader. If the leader stepped down
+            // instead, clients would be disconnected and snapshot transfers would start over. The cost is that commits
+            // may be delayed until a failed follower times out.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);

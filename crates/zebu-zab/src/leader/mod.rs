@@ -64,8 +64,8 @@ pub enum LeaderEffect {
     SaveCurrentEpoch(Epoch),
     /// Send a message to a learner.
     Send(LearnerId, LeaderMessage<Bytes>),
-    /// Send the same message to each of these learners, whose ids are in ascending order. With many observers, this is
-    /// much cheaper than one effect per learner, each with its own reference to the transaction.
+    /// Send one message to several learners. The ids are in ascending order. With many observers, this is much cheaper
+    /// than a separate `Send` for each learner, because every `Send` holds its own reference to the transaction.
     SendToEach(Arc<[LearnerId]>, LeaderMessage<Bytes>),
     /// Send SNAP and the tree with all transactions applied so far. Hold back later messages to this learner until the
     /// tree has been sent.
@@ -109,9 +109,10 @@ enum Stage {
     /// The learner has accepted the epoch and is waiting for the leader to synchronize it.
     Promised {
         last_zxid: Zxid,
-        /// Whether the learner's acceptance of the new epoch counts towards a quorum. It does not if the learner had
-        /// already accepted this epoch, or has lost its data. In either case, the learner may have accepted this epoch
-        /// or a later one from another leader.
+        /// Whether this learner counts towards the quorum that must accept the new epoch. A learner that had accepted
+        /// the same epoch before connecting does not count, because it may have accepted it from another leader. A
+        /// learner that has lost its data does not count either. It may have accepted this epoch or a later one, and
+        /// then forgotten it.
         ///
         /// Source: `Leader.waitForEpochAck`.
         is_promise: bool,
@@ -174,7 +175,8 @@ struct PendingSync {
     id: SyncId,
     /// The latest proposal at the time the sync arrived.
     last_proposed: Zxid,
-    /// The ping round that a quorum must answer: the first round started after the `sync` request arrived.
+    /// The first ping round that starts after the `sync` request arrived. When a quorum answers this round, the server
+    /// knows that it is still the leader.
     round: u64,
 }
 
@@ -185,7 +187,7 @@ pub struct OwnHistory {
     pub accepted_epoch: Epoch,
     /// `currentEpoch`.
     pub current_epoch: Epoch,
-    /// Last transaction in the durable log. It is already applied.
+    /// Zxid of the last durable transaction in the log. This transaction has already been applied to the tree.
     pub last_zxid: Zxid,
 }
 
@@ -211,7 +213,8 @@ pub struct Leader {
     /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
     round: u64,
-    /// The ping round that is confirming leadership for waiting `sync` requests. `None` once a quorum has answered it.
+    /// The round of pings that was sent for pending `sync` requests, to check that this server is still the leader.
+    /// `None` once a quorum has answered.
     sync_round: Option<u64>,
     syncs: VecDeque<PendingSync>,
     /// Whether the on-disk log can be read for learners that need transactions no longer held in memory.
@@ -224,14 +227,14 @@ pub struct Leader {
     membership_number: u64,
     /// The proposed configuration, until it is committed.
     reconfig: Option<(Zxid, Arc<QuorumConfig>)>,
-    /// Whether the committed configuration names another leader. If so, this server stops committing, and steps down
-    /// once its learners have disconnected, or otherwise after about one tick.
+    /// Whether a committed reconfiguration has replaced this server as leader. A replaced leader commits no more
+    /// transactions. It waits up to about one tick for its learners to disconnect, and then steps down.
     is_retired: bool,
     /// Start of the one-tick grace period before a replaced leader steps down. Set by the first call to `tick` after
     /// `is_retired` becomes true.
     retired_since: Option<Millis>,
-    /// For each voter that this leader has synchronized, a zxid after which the voter's log is known to be complete,
-    /// because all later transactions were sent to it as proposals. Transactions up to this zxid may be only in the
+    /// For each voter, the last zxid that this leader sent it during synchronization. The voter received all later
+    /// transactions as proposals, so it writes them to its log. Transactions up to this zxid may exist only in the
     /// voter's snapshot.
     logged_after: BTreeMap<Sid, Zxid>,
     /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
@@ -243,7 +246,7 @@ pub struct Leader {
     /// Whether the oracle allows this server to form a quorum on its own. The oracle (`oraclePath`) is an external
     /// tie-breaker for two-voter ensembles.
     may_lead_alone: bool,
-    /// In a two-voter ensemble, whether this server was elected by its own vote alone.
+    /// Whether this server was elected without the other voter's vote. Applies only to two-voter ensembles.
     is_elected_alone: bool,
     /// When the counter part of the zxid reaches this value, the leader steps down so that the counter does not
     /// overflow.
@@ -447,9 +450,9 @@ impl Leader {
         {
             learner.deadline = now.plus(patience_ms);
             if self.phase == Phase::History && !learner.is_observer {
-                // The leader is still waiting for a quorum to synchronize, and may need this learner. Restart that
-                // `initLimit` timeout too. If it expired, the leader would step down and the transfer would have to
-                // start over.
+                // Also restart the leader's own timeout for synchronizing a quorum (`initLimit`), because the quorum
+                // may depend on this learner. Otherwise the leader could step down in the middle of the transfer, which
+                // would then have to start over.
                 self.phase_began = now;
             }
         }
@@ -468,13 +471,14 @@ impl Leader {
         }
     }
 
-    /// Returns the ids of this server and of the followers that satisfy the predicate `has`. Observers are left out.
+    /// Returns the ids of the followers that match the predicate, plus this server's own id. Observers are left out.
     fn count(&self, has: impl Fn(&Learner) -> bool) -> BTreeSet<Sid> {
         self.count_all(|learner| !learner.is_observer && has(learner))
     }
 
-    /// Returns this server and the learners for which `has` is true, including observers. An observer may be a voter in
-    /// an uncommitted configuration, and it saves its accepted epoch just as durably as a follower does.
+    /// Returns the ids of the learners that match the predicate, plus this server's own id. Observers are included,
+    /// because an observer may be a voter in an uncommitted configuration. Counting an observer towards the quorum for
+    /// a new epoch is safe, because it saves the epoch to disk just as a follower does.
     fn count_all(&self, has: impl Fn(&Learner) -> bool) -> BTreeSet<Sid> {
         let learners = self.learners.values().filter(|learner| has(learner));
         learners.filter_map(|learner| learner.sid).chain([self.me]).collect()

@@ -16,12 +16,12 @@ impl Leader {
         self.is_elected_alone = true;
     }
 
-    /// Returns whether the servers for which `has` is true form a quorum of every configuration. With the oracle's
-    /// permission, this server alone can be a quorum of a two-voter configuration.
+    /// Returns whether the servers that match the predicate form a quorum in every configuration. With the oracle's
+    /// permission, this server alone can be a quorum in a two-voter configuration.
     ///
-    /// Each configuration is checked separately, so that a new server can replace the other voter while that voter is
-    /// down. This server alone is then the quorum of the old configuration. The quorum of the new configuration is this
-    /// server plus the new one.
+    /// Each configuration is checked separately, which makes it possible to replace a failed voter. For example, server
+    /// 2 is down and server 1 changes the voters from {1, 2} to {1, 3}. Server 1 alone is a quorum in the old
+    /// configuration, and servers 1 and 3 are a quorum in the new one.
     pub(super) fn has_quorums(&self, has: impl Fn(Sid) -> bool) -> bool {
         if self.may_lead_alone {
             self.members

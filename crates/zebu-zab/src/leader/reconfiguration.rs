@@ -65,9 +65,9 @@ impl Leader {
             .collect()
     }
 
-    /// Assigns a version to a configuration that has none yet. The version is the zxid that marks the start of this
-    /// epoch. It shows other servers that the configuration is in use. Learners receive and accept it when they
-    /// synchronize with this leader.
+    /// Assigns a version to a configuration that has none yet. Other servers can then see that a running ensemble has
+    /// used this configuration. The version is the zxid that marks the start of this epoch. Learners adopt the
+    /// versioned configuration when they synchronize with this leader.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;
@@ -126,8 +126,8 @@ impl Leader {
         candidates.max().map_or(self.me, |(_, sid)| sid)
     }
 
-    /// Returns whether the committed configuration names another leader. If so, this leader no longer commits and is
-    /// about to stop.
+    /// Returns whether a committed reconfiguration has replaced this server as leader. A replaced leader commits no
+    /// more transactions and will soon step down.
     #[must_use]
     pub const fn is_retired(&self) -> bool {
         self.is_retired

@@ -122,9 +122,9 @@ impl Leader {
     /// Returns the configuration to send with `NEWLEADER`. This is usually the last proposed one, which may come from a
     /// proposal in the history.
     ///
-    /// Once the epoch is established, observers get the committed configuration, because they never see proposals.
-    /// Given an uncommitted change, an observer would activate it and announce it to other servers, as Java observers
-    /// do, even though the change may still be lost.
+    /// Once the epoch is established, observers get the committed configuration instead. Observers never see proposals,
+    /// so an uncommitted configuration would look committed to them. Java observers activate such a configuration and
+    /// announce it to other servers, even though the change may still be lost.
     fn config_for(&self, is_observer: bool) -> &Arc<QuorumConfig> {
         if is_observer && matches!(self.phase, Phase::Broadcast) {
             self.members.committed()

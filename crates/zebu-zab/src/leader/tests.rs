@@ -1,4 +1,4 @@
-//! Tests a leader's messages and effects, step by step.
+//! Tests the leader one event at a time, checking the messages that it sends and the actions that it requests.
 
 mod oracle;
 mod reconfiguration;
@@ -267,9 +267,9 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
     ));
 }
 
-/// A follower restarts with uncommitted proposals in its log, and must roll back to the last committed transaction. The
-/// leader sends TRUNC only if it sent that transaction to the follower as a proposal. Otherwise, the follower's log may
-/// have no record to truncate to, so the leader sends a snapshot.
+/// A follower restarts with uncommitted proposals in its log, and must discard them. TRUNC cuts the log back to the
+/// last committed transaction, so that transaction must be in the follower's log. The leader can be sure of this only
+/// if it sent the transaction as a proposal. Otherwise the leader sends a snapshot.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -398,7 +398,7 @@ fn a_leader_resigns_when_a_voter_has_a_longer_history() {
     );
 
     // Server 3 has more transactions from epoch 1 than the leader, but the leader has already established epoch 2. The
-    // leader stays, and replaces server 3's state with a snapshot.
+    // leader does not step down. It replaces server 3's data with a snapshot.
     let mut bench = Bench::leading();
     bench.connect(THREE, &follower(3, 1));
     let effects = bench.hear(THREE, &promise(zxid(1, 9), Some(Epoch(1))));
@@ -426,7 +426,7 @@ fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     );
     bench.current();
     bench.hear(THREE, &ack(zxid(2, 0)));
-    // Server 2 reconnects. The leader's tree overwrites the transaction that only server 2 has.
+    // Server 2 reconnects and is sent a snapshot. It loses the transaction that no other server has.
     let again = LearnerId(21);
     bench.connect(again, &follower(2, 2));
     let effects = bench.hear(again, &promise(zxid(1, 5), None));
@@ -499,7 +499,7 @@ fn txn(counter: i64) -> Proposal {
     proposal(zxid(1, counter))
 }
 
-/// Returns the first log read request that the leader is expected to issue when it synchronizes server 3.
+/// Returns the first request to read the log that the leader should make while synchronizing server 3.
 const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     LogRead {
         learner: THREE,

@@ -42,8 +42,8 @@ impl Follower {
         Self::with_epochs(Epoch(1), Epoch(2))
     }
 
-    /// Creates a follower that has connected to its leader and accepted the epoch `leaders`. Before that, its
-    /// `acceptedEpoch` and `currentEpoch` were both `own`.
+    /// Creates a follower that has connected to its leader and accepted the leader's epoch. The first argument is the
+    /// follower's initial `acceptedEpoch` and `currentEpoch`. The second is the leader's epoch.
     fn with_epochs(own: Epoch, leaders: Epoch) -> Self {
         let own = OwnHistory {
             accepted_epoch: own,
@@ -348,8 +348,8 @@ fn a_committed_change_is_saved_before_the_history_that_has_it() {
     assert_eq!(installed, expected);
 }
 
-/// Java leaders do not send a configuration change to observers as a proposal. They send it as an active configuration,
-/// even before it is committed.
+/// A Java leader sends a new configuration to an observer with `NEWLEADER`, even if the change is not committed yet.
+/// Observers receive no proposals, so the configuration looks as if it were already committed.
 #[test]
 fn an_observer_does_not_activate_an_uncommitted_change() {
     let mut observer = Follower::new();

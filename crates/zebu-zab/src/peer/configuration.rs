@@ -12,13 +12,13 @@ impl Peer {
         }
     }
 
-    /// Reports the newest configuration in this server's transaction history. Call this if the history does not contain
-    /// the most recently proposed configuration ([`Members::has_unlogged`]). The call must come before
-    /// [`Peer::settled`] or [`Peer::truncated`], which discard that proposal.
+    /// Restores a configuration change that is still in the transaction history. `config` is the newest configuration
+    /// in that history. Call this if the most recent proposal is missing from the history ([`Members::has_unlogged`]).
+    /// Do so before [`Peer::settled`] or [`Peer::truncated`], which discard that proposal.
     ///
-    /// A server saves only one proposed configuration at a time. The proposal that is about to be discarded may
-    /// therefore have overwritten an earlier change that is still in the history. This call restores that earlier
-    /// change. It may be committed, so this server must not lead without a quorum of its voters.
+    /// A server remembers only one proposed configuration at a time. Suppose that change A is logged, and change B then
+    /// replaces A as the proposed configuration but is lost from the log. Discarding B would leave the server unaware
+    /// of both. Yet A may have been committed, so the server must not lead without a quorum of A's voters.
     pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if config.version > self.config.members.committed().version {
             self.config_proposed(config, out);
@@ -51,12 +51,12 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Reports a configuration change that another server has seen, and that may not be committed yet. A server that is
-    /// looking for a leader needs to know about the new voters, because they may elect a leader.
+    /// Handles a configuration change received from another server. The change may not be committed yet. While this
+    /// server is looking for a leader, it needs to know the new voters, because they may elect one.
     ///
-    /// Java ZooKeeper servers do not exchange uncommitted changes, which can leave the ensemble without a leader. If
-    /// only the voters of an uncommitted configuration can elect a leader, servers unaware of that configuration ignore
-    /// the result.
+    /// Java ZooKeeper servers do not exchange uncommitted changes, which can leave the ensemble without a leader. This
+    /// happens when only the new voters can form a quorum. Servers that do not know the change ignore the leader that
+    /// those voters elect.
     pub fn change_heard(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
         if is_looking && self.config.members.hear(config) {

@@ -4,8 +4,9 @@ use super::*;
 use crate::history::NO_HISTORY;
 
 impl Peer {
-    /// Reports that the whole log, which ends with `last_zxid`, is durable and applied. The server then looks for a
-    /// leader. If the tree was reloaded from disk, `reloaded` contains the last transactions in the log.
+    /// Starts looking for a leader. Call this once every transaction in the log is durable and applied. `last_zxid` is
+    /// the last zxid in the log. If the tree was reloaded from disk, pass the log's most recent transactions in
+    /// `reloaded`.
     ///
     /// # Panics
     /// If the history in memory does not end with `last_zxid`.
@@ -77,10 +78,10 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Gives up leadership early when a supporter starts a new election. A supporter is a server that voted for this
-    /// leader. This applies only if the leader has already waited too long for a quorum to report its epochs. Without
-    /// this rule, the leader might wait until `initLimit` expires, which takes longer than a new election
-    /// (ZOOKEEPER-3109).
+    /// Makes a new leader step down early if it seems unlikely to get a quorum. Two conditions must hold. The leader
+    /// has waited longer than `maxTimeToWaitForEpoch` for the voters to report their epochs. And a server that voted
+    /// for it has started a new election. Without this rule, the leader might wait until `initLimit` expires, which
+    /// takes longer than a new election (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {

@@ -165,8 +165,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// This server's log ends with a configuration change, which a new leader orders it to truncate. The leader then fails
-/// while this server is logging later transactions. The truncated change must stay forgotten.
+/// This server's log ends with a configuration change. A new leader has it truncate the log, which removes the change.
+/// The leader then fails while this server is logging later transactions. The removed change must not come back.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -256,10 +256,12 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// The leader of epoch 8 rejects this server, which is the only one that has accepted epoch 9. The leader will resign,
-/// but first needs to learn that this server's history is not from a later epoch. That information travels in this
-/// server's vote for itself. A server that yields leadership, for example because its disk is nearly full, normally
-/// sends no such vote. It must make an exception for the leader that rejected it.
+/// Only this server has accepted epoch 9, so the leader of epoch 8 rejects it. The leader should step down to allow a
+/// new election. It does so only if it knows that this server's history is not from a later epoch. The leader learns
+/// this from the vote that this server casts for itself.
+///
+/// A server that avoids leadership, for example because its disk is nearly full, normally does not send such a vote. It
+/// must still send one to the leader that rejected it.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Creates server 1 of a two-server ensemble, elected without server 2's vote. Also returns its initial effects.
+/// Creates a leader, server 1, that was elected without the vote of server 2, the only other server. Also returns the
+/// actions that the leader requests when it starts.
 fn survivor() -> (Bench, Effects) {
     let mut bench = Bench::with_members(members(2));
     bench.leader.oracle_said(true);
@@ -12,7 +13,7 @@ fn survivor() -> (Bench, Effects) {
     (bench, out)
 }
 
-/// Creates server 1 as the leader of a two-server ensemble without server 2, and establishes its epoch.
+/// Creates a two-server ensemble in which server 2 is down. Server 1 is the leader and has established its epoch.
 fn leading_alone() -> Bench {
     let (mut bench, _) = survivor();
     bench.accepted();

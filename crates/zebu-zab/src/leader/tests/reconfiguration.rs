@@ -119,8 +119,8 @@ fn a_follower_receives_a_change_committed_during_its_synchronization() {
     );
 }
 
-/// The ensemble's data was restored from a backup, but its configuration files were not. The configuration's version
-/// can therefore be from a later epoch than the data.
+/// The ensemble's data was restored from a backup, but its configuration files were not. For example, the data is from
+/// epoch 1 and the configuration is from epoch 4. The leader must then start epoch 5.
 #[test]
 fn an_epoch_is_higher_than_that_of_the_configuration() {
     let begins = |version| {
@@ -263,7 +263,7 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
         [activate, Effect(LeaderEffect::Established(Epoch(2)))]
     );
 
-    // If the membership is fixed, the configuration keeps its version, so no new configuration is proposed.
+    // With reconfiguration disabled, the leader assigns no version and so proposes no new configuration.
     let mut bench = Bench::new();
     bench.connect(TWO, &follower(2, 1));
     bench.accepted();
