@@ -22,7 +22,7 @@ use crate::watch::{WatchMode, WatchTable, event_frame};
 pub struct Replica {
     pub(crate) tree: Tree,
     is_serving: bool,
-    /// If this server is the leader, the zxid that starts its epoch. Otherwise 0.
+    /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
 }
 
@@ -52,10 +52,10 @@ pub enum After {
     Close,
 }
 
-/// Maximum number of bytes copied into a multiRead reply, as a multiple of the maximum frame length. Without a limit, a
-/// small request could name the same large node many times. The longest result does not count towards the limit,
-/// because the client could get it with a separate getChildren request anyway. Java ZooKeeper has no limit and can run
-/// out of memory, although by default its own clients reject replies above the maximum frame length.
+/// Limits the bytes copied into a multiRead reply to this many times the maximum frame length. Without a limit, a small
+/// request could produce a huge reply by reading one large znode many times. The largest single result is not counted,
+/// because a plain getChildren request could return that much anyway. Java ZooKeeper has no limit and can run out of
+/// memory. By default, its clients reject any reply longer than the maximum frame length.
 const MULTI_READ_FACTOR: usize = 4;
 
 /// Maximum length of a multiRead reply. This is well below the most that a frame's length prefix can express
@@ -436,9 +436,10 @@ impl Replica {
         Ok((acl, node))
     }
 
-    /// Appends the results of a multiRead to `out`. Returns `false` if the reply is too large: either it exceeds
-    /// `MULTI_READ_BYTES_MAX`, or the results copy more than `copied_max` bytes. The largest result is exempt from
-    /// `copied_max` wherever it appears, because the client could fetch it with a separate request anyway.
+    /// Appends the results of a multiRead to `out`. Returns `false` if the reply grows too large. There are two limits:
+    /// `MULTI_READ_BYTES_MAX` for the total length, and `copied_max` for the bytes that are copied rather than shared
+    /// with the tree. The second limit ignores the largest single result, because an ordinary read could return that
+    /// much anyway.
     fn multi_read<C>(
         &self,
         reader: &Reader<'_, C>,
@@ -479,9 +480,9 @@ impl Replica {
         true
     }
 
-    /// Like [`Replica::read`], but for a request that re-registers a client's watches. Each call handles one batch of
-    /// the request's paths, starting at `position`. Call again with the same `position` until the request is answered,
-    /// and unlock the replica between calls so that writes can proceed.
+    /// Re-registers the watches of a client that has reconnected, one batch of paths per call. Each call starts at
+    /// `position` and advances it past the batch. Keep calling until the request is answered. Unlock the replica
+    /// between calls so that writes can proceed. For other read requests, see [`Replica::read`].
     ///
     /// The tree may change between calls. If a node changes after its watch is registered, the watch fires as usual.
     /// Earlier changes are detected at registration, by comparison with the client's last zxid.

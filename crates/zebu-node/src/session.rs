@@ -227,9 +227,9 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Reports that expiry checks were delayed by `ms` milliseconds while the server was still serving clients. Without
-    /// this report, a long gap between calls to [`SessionTracker::next_expired`] would be mistaken for a stall of the
-    /// whole server.
+    /// Records that the server kept serving clients during a delay of `ms` milliseconds in the expiry checks. Normally,
+    /// a long gap between calls to [`SessionTracker::next_expired`] means that the whole process was paused, so every
+    /// session gets extra time. A delay recorded here gives sessions no extra time.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }

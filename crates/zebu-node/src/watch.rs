@@ -195,7 +195,7 @@ pub struct Fired {
     pub events: u64,
     /// Total number of watches fired by all events of this kind.
     pub watches: u64,
-    /// Smallest number of watches fired by a single event.
+    /// The fewest watches that any one event has fired so far.
     pub min: u64,
     /// Largest number of watches fired by a single event.
     pub max: u64,
@@ -214,8 +214,8 @@ impl Fired {
     }
 }
 
-/// Holds the memory that [`WatchTable::sweep`] releases when it removes the watches of closed connections. The caller
-/// can then free that memory after unlocking the watch table.
+/// Garbage collected by [`WatchTable::sweep`], which removes the watches of closed connections. Freeing memory can be
+/// slow, so a sweep moves its garbage here. The caller frees the garbage after unlocking the watch table.
 pub struct Swept<C> {
     /// Maximum number of watches removed per call to [`WatchTable::sweep`].
     count: usize,
@@ -241,8 +241,8 @@ impl<C> Removed<C> {
 }
 
 impl<C> Swept<C> {
-    /// Creates an empty holder for the memory that [`WatchTable::sweep`] releases. Each sweep with this holder removes
-    /// up to `count` watches.
+    /// Creates an empty garbage buffer to pass to [`WatchTable::sweep`]. `count` is the maximum number of watches to
+    /// remove per call.
     #[must_use]
     pub fn new(count: usize) -> Self {
         let mut swept = Self {
@@ -255,7 +255,8 @@ impl<C> Swept<C> {
         swept
     }
 
-    /// Frees the memory, which can take tens of milliseconds. Call this after every sweep, once the table is unlocked.
+    /// Frees the garbage that `WatchTable::sweep` has moved into this buffer. Call this after every sweep. It can take
+    /// tens of milliseconds, so unlock the watch table first.
     pub fn free(&mut self) {
         let Removed { paths, connections } = &mut self.removed;
         paths.clear();
@@ -430,7 +431,8 @@ impl<C: Connection> WatchTable<C> {
         self.paths.remove(watch.path)
     }
 
-    /// Updates the watch and path counts. Call this just before adding a watch (`is_new`), or just after removing one.
+    /// Updates the watch and path counters when a watch is added or removed. To add a watch, call this first, with
+    /// `is_new` set to `true`. To remove a watch, call this afterwards, with `is_new` set to `false`.
     fn count(&mut self, path: u32, conn: u32, list: List, is_new: bool) {
         let add = |number: &mut usize, one: usize| match is_new {
             true => *number += one,
@@ -442,8 +444,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // The checks below see only the path's other watches, because this function runs before a new watch is added or
-        // after an old one is removed.
+        // The watch being counted is not in the table right now: it is about to be added, or has just been removed.
+        // These lookups therefore find only other watches on the same path.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);
@@ -533,11 +535,11 @@ impl<C: Connection> WatchTable<C> {
         self.remove_ended(REMOVED_AT_ONCE, &mut Removed::new());
     }
 
-    /// Removes watches left by closed connections and moves the released memory to `swept`. Returns whether any such
-    /// watches remain.
+    /// Removes a batch of watches that belong to closed connections. Returns whether any such watches remain. Memory
+    /// that the table no longer needs is moved to `swept`, for the caller to free later.
     ///
-    /// This function neither allocates nor frees memory, because the allocator can take tens of milliseconds to return
-    /// memory to the operating system, and other threads would be waiting for the table.
+    /// This function avoids all calls to the allocator, because other threads may be waiting for the table's lock.
+    /// Returning memory to the operating system can take tens of milliseconds.
     pub fn sweep(&mut self, swept: &mut Swept<C>) -> bool {
         let has_more = self.remove_ended(swept.count, &mut swept.removed);
         if !has_more {
@@ -553,7 +555,8 @@ impl<C: Connection> WatchTable<C> {
     /// Removes up to `count` watches of closed connections, and returns whether there is more to remove. When a path or
     /// a closed connection has no watches left, its record is moved to `removed`.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
-        // Start with the most recently closed connection, so that one with few watches is not held up by one with many.
+        // Clean up the most recently closed connection first. A connection with few watches is then removed right away,
+        // even if an earlier connection still has a large backlog of watches to remove.
         let mut left = count;
         while let Some(conn) = self.ended.last().copied() {
             if left == 0 {

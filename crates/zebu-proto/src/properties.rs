@@ -58,7 +58,8 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
             let Some((number, next)) = lines.next() else { break };
             last_line = number;
             let next = next.trim_start_matches(BLANKS);
-            // If the lines joined so far held only a continuation backslash, the next line can still be a comment.
+            // A continuation line is normally never a comment. The exception is when nothing precedes it but lone
+            // backslashes.
             if !(logical.is_empty() && is_comment(next)) {
                 logical.push_str(next);
             }
@@ -109,7 +110,8 @@ pub fn add(bytes: &mut Vec<u8>, key: &str, value: &str) {
     }
     let end = bytes.trim_ascii_end();
     if end.ends_with(b"\\") {
-        // The file ends in a backslash. Without an extra empty line, the new pair would continue the last line.
+        // The last line ends in a backslash, which continues it onto the next line. Add an empty line, so that the new
+        // `key=value` entry does not become part of that line.
         bytes.push(b'\n');
     }
     bytes.extend_from_slice(key.as_bytes());

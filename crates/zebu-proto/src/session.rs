@@ -6,7 +6,8 @@ use crate::{OwnerRules, SessionId, Sid, WallMillis};
 /// Length of a session password in bytes.
 pub const PASSWORD_BYTES: usize = 16;
 
-/// A session's password. It depends only on the session's id.
+/// A session's password. As in Java ZooKeeper, it is computed from the session id and a publicly known constant, so any
+/// server can verify it.
 pub type Password = [u8; PASSWORD_BYTES];
 
 const SECRET: i64 = 0xB341_5C00;

@@ -88,9 +88,9 @@ impl TreeSink {
         (tree, self.recent)
     }
 
-    /// Keeps an encoded transaction so that it can be sent to learners later. If its zxid does not directly follow the
-    /// previous one, discards the transactions kept so far instead. Zebu never leaves such gaps, but other
-    /// implementations can.
+    /// Adds an encoded transaction to the recent history, which is used to bring learners up to date. The history must
+    /// have no gaps. If `zxid` does not directly follow the previous zxid, the history is cleared instead. Logs written
+    /// by zebu never have such gaps, but logs from other implementations can.
     fn keep(&mut self, zxid: Zxid, raw: &[u8]) {
         if !self.keeps_recent || !follows(self.recent.last(), zxid) {
             return self.recent.restart(zxid);
@@ -101,13 +101,13 @@ impl TreeSink {
         });
     }
 
-    /// Compares the tree with the snapshot's digest, once the log has been replayed up to the zxid stored with that
-    /// digest.
+    /// Verifies the tree against the digest stored in the snapshot. The digest describes the tree at a particular zxid,
+    /// so this does nothing until log replay has reached that zxid.
     ///
-    /// A mismatch is not an error yet. Java ZooKeeper reads the digest after writing all nodes, and the next
-    /// transaction may be half applied by then. The snapshot can then include changes that its digest does not. If the
-    /// next transaction is in the log, that transaction's digest is checked instead. If it is not in the log, the
-    /// snapshot comes from a Java follower that applied the transaction before writing it to disk.
+    /// A mismatch is not an error yet, because a Java snapshot can be slightly ahead of its own digest. Java ZooKeeper
+    /// reads the digest after writing all znodes, when the next transaction may be half applied. If the log contains
+    /// that transaction, its digest is checked instead. Otherwise, the snapshot comes from a Java follower that applied
+    /// the transaction before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -203,10 +203,10 @@ impl RecoverySink for TreeSink {
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
-            // No transaction was applied while this snapshot was being written, so it reflects exactly the transactions
-            // up to `zxid`. The digest's zxid is lower than `zxid` if a new leader wrote the snapshot, because the
-            // leader puts the first zxid of its epoch in the file name. If both zxids are 0, this is the first snapshot
-            // of a new database. Source: `DataTree.deserializeZxidDigest`.
+            // In two cases, nothing was applied while the snapshot was being written, so the tree is exactly the state
+            // at `zxid`. If the digest is older than `zxid`, a new leader wrote the snapshot and named the file after
+            // the first zxid of its epoch. If `zxid` is 0, this is the first snapshot of a new database. Source:
+            // `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }
@@ -389,8 +389,9 @@ mod tests {
         replayed("/a", lost, digest)
     }
 
-    /// Replays a log onto a snapshot in which the first transaction created the node `path`. The log's digests assume
-    /// that it created `/a`, so any other path causes mismatches. See [`replayed_without`] for `lost` and `digest`.
+    /// Writes a snapshot and a log, and recovers from them. The test creates one znode in the snapshot, at `path`. The
+    /// digests in the log are computed for a znode at `/a`, so pass any other path to cause digest mismatches. See
+    /// [`replayed_without`] for `lost` and `digest`.
     fn replayed(path: &str, lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();
         let mut tree = Tree::new(Settings::default());
@@ -418,8 +419,8 @@ mod tests {
         let replayed = replayed_without(LAST, exact);
         assert_eq!(replayed.divergences, 2);
         assert_eq!(replayed.first.unwrap().zxid, Zxid(0x2_0000_0001));
-        // The gap is also noticed if the digest's zxid is lower than the zxid in the snapshot's file name. A new leader
-        // writes such snapshots, because it puts the first zxid of its epoch in the name.
+        // Recovery must also detect the missing transaction after loading a snapshot written by a new leader. Such a
+        // snapshot is named after the first zxid of the new epoch, while the digest inside has an older zxid.
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
@@ -450,8 +451,9 @@ mod tests {
         assert_eq!(tree.replayed(), Replayed::default());
     }
 
-    /// A leader sent its tree while writes were in progress. The learner stored the tree with an empty digest, and then
-    /// logged transactions whose changes the tree already contained.
+    /// Recovery must accept a snapshot that is newer than the zxid in its file name. A learner writes such a snapshot
+    /// when the leader keeps applying writes while sending its tree. The snapshot's digest is then all zeros, and the
+    /// log repeats changes that the snapshot already contains.
     #[test]
     fn the_tree_of_a_busy_leader_may_be_ahead_of_its_name() {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();

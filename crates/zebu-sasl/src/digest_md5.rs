@@ -25,7 +25,8 @@ pub(crate) fn challenge(service: Service, nonce: &str) -> Vec<u8> {
     format!("realm=\"{realm}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess").into_bytes()
 }
 
-/// Checks the client's response to [`challenge`]. Returns the user and the server's last message.
+/// Verifies the client's response to [`challenge`]. Returns the user name, and the message that the server must send to
+/// complete the exchange.
 pub(crate) fn check(
     service: Service,
     nonce: &str,

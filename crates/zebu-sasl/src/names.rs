@@ -1,7 +1,9 @@
 //! Maps a client's authenticated name to the id used in ACLs.
 //!
-//! Source: `SaslServerCallbackHandler.handleAuthorizeCallback` and `KerberosName` of Java ZooKeeper. Unlike in Hadoop,
-//! the host and realm are appended to the short name again, unless settings remove them.
+//! For a Kerberos principal, the mapping rules first produce a short name. Hadoop uses that name as it is. ZooKeeper
+//! appends the principal's host and realm, unless it is configured to omit them.
+//!
+//! Source: `SaslServerCallbackHandler.handleAuthorizeCallback` and `KerberosName` of Java ZooKeeper.
 
 use regex_lite::{Captures, Regex};
 

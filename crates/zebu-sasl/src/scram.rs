@@ -138,7 +138,8 @@ impl Verifier {
 pub(crate) struct Offer {
     /// The name that the client sent.
     user: String,
-    /// Whether the client asked to act as a different user (an authorization id other than its own name).
+    /// Whether the client asked to log in as one user but act as another. In SASL terms, its authorization id differs
+    /// from its user name.
     is_other_user: bool,
     /// The text that the client's final message must start with: the header of the client's first message, followed by
     /// the client's and the server's nonces.

@@ -14,8 +14,8 @@ use crate::config::Limits;
 /// transaction log files, a snapshot, the data and log directories, and the small files in those directories. In
 /// addition, each four-letter command may have one file open at a time.
 const DESCRIPTORS_OF_FILES: u64 = 16;
-/// Number of file descriptors reserved for connections from other servers. The same number is reserved for HTTP
-/// connections; see [`User`].
+/// Size of each of two file descriptor reserves: one for connections from other servers, and one for HTTP connections.
+/// [`User`] lists the kinds of connection in order of priority.
 const DESCRIPTORS_OF_CONNECTIONS: u64 = 16;
 
 /// Number of connections from each client address, for `maxClientCnxns`.
@@ -98,7 +98,8 @@ impl Drop for Place {
 /// ZooKeeper clients first, then HTTP clients, and other servers last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum User {
-    /// Another ensemble member. Without connections between its members, the ensemble cannot have a leader.
+    /// Another ensemble member. These connections have the highest priority, because the ensemble needs them to elect
+    /// and keep a leader.
     Server,
     /// An HTTP client, such as a health probe. Refusing a probe could get this server restarted.
     Http,
@@ -121,7 +122,8 @@ impl Descriptors {
         Self::below(limit, user)
     }
 
-    /// `limit` is the number of files that this process may open.
+    /// Computes how many file descriptors may be in use before the server refuses connections of the kind `user`.
+    /// `limit` is the process's open-file limit.
     fn below(limit: u64, user: User) -> Self {
         // If the open-file limit is very low, shrink the reserves so that together they take at most a quarter of the
         // descriptors.

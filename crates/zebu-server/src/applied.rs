@@ -7,8 +7,8 @@ use parking_lot::RwLock;
 use zebu_node::Replica;
 use zebu_tree::Tree;
 
-/// This server's copy of the data, with all transactions so far applied, behind a lock. Also holds a counter that
-/// increases whenever the whole tree is replaced.
+/// This server's copy of the data, protected by a lock. It reflects every transaction applied so far. A generation
+/// counter increases whenever the whole tree is replaced.
 pub(crate) struct Applied {
     replica: RwLock<Replica>,
     tree_generation: AtomicU64,

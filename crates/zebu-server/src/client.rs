@@ -29,8 +29,8 @@ use crate::{handshake, words};
 /// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
 /// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Smallest buffer size for a socket read, in bytes. The server reduces its reads to this size when buffered requests
-/// use a lot of memory. A small TLS record still fits.
+/// Lower limit for the size of a socket read buffer, in bytes. It is large enough for a small TLS record. The server
+/// reads as little as this at a time when buffered requests use a lot of memory.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
@@ -77,7 +77,8 @@ struct Incoming {
     has_received_much: bool,
 }
 
-/// Whether enough memory is reserved to receive a whole frame. See [`crate::limits::FrameRoom`].
+/// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
+/// [`crate::limits::FrameRoom`].
 enum Room {
     /// Reading is paused until other frames release memory.
     Awaited(Reserving),
@@ -286,8 +287,8 @@ impl Client {
                 }
             }
         };
-        // Limit the time spent on the remaining requests. If the write failed for a reason other than a disconnect, the
-        // client may keep sending indefinitely.
+        // A failed socket write does not always mean that the client is gone. The client could keep sending requests
+        // forever, so limit the time spent reading them.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, handling).await;
     }
 
@@ -577,8 +578,8 @@ mod tests {
         server.stop();
     }
 
-    /// The watch table keeps a closed connection in memory until all its watches are removed. The client must see the
-    /// connection close without waiting for this cleanup.
+    /// Closing a connection must close its socket promptly, even if other code still holds a reference to the
+    /// connection. For example, the watch table holds one until it has removed all the connection's watches.
     #[test]
     fn client_sees_the_end_while_others_still_hold_the_connection() {
         let dir = tempfile::tempdir().unwrap();
@@ -612,7 +613,7 @@ mod tests {
         server.stop();
     }
 
-    /// If the server requires authentication, its log must identify the clients that it refuses for not authenticating.
+    /// When the server rejects a client for skipping required authentication, it must log the client's address.
     #[test]
     fn client_without_a_required_id_is_named_in_the_log() {
         let log = CapturedLog::default();

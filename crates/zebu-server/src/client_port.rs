@@ -15,8 +15,8 @@ use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
-/// Grace period before the server starts closing new connections while it loads its data. Most servers finish loading
-/// within this time, so they never turn a client away.
+/// If loading the data at startup takes longer than this, the server starts turning new connections away. Most servers
+/// load faster, so their clients just wait briefly.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// How long a new connection may stay open without sending anything while the server loads its data.

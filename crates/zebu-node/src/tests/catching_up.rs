@@ -135,9 +135,9 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
     assert_eq!(learner.node.heard_of(learner.now.mono).count(), 0);
 }
 
-/// After writes have been blocked for a while, many clients resume their sessions and wait for writes from their
-/// earlier connections. For each applied transaction, the server must find the waiting clients without scanning all
-/// clients.
+/// A client that reconnects must wait until the writes from its previous connection have been applied. After a stall,
+/// thousands of clients may be waiting like this. The server must not scan all of them each time it applies a
+/// transaction.
 #[test]
 fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
     const CLIENTS: usize = 6000;

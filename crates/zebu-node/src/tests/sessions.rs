@@ -251,9 +251,10 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// Like Java ZooKeeper, a standalone server always puts server id 1 in its session ids, even if its data directory has
-/// a `myid` file. With certain other server ids, the session id in an ephemeral node's `ephemeralOwner` field would be
-/// mistaken for a TTL.
+/// The top byte of a session id normally holds the server id. A standalone server always uses 1 there, even if it has a
+/// `myid` file, as Java ZooKeeper does. A server id such as 128 would make the session id negative. With 3.5.3 TTL
+/// emulation, a negative `ephemeralOwner` means a TTL, so the session's ephemeral znodes would be mistaken for TTL
+/// znodes.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {

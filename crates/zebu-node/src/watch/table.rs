@@ -12,8 +12,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Number of records in a page.
 const PAGE: usize = 1024;
 
-/// Maximum number of hash chains that are merged into other chains each time a record is removed. With a value above
-/// one, the number of chains can shrink faster than the number of records.
+/// Maximum number of hash buckets (chains) by which the table shrinks each time a record is removed. A value above one
+/// lets the bucket count fall faster than the record count.
 const CHAINS_PER_REMOVAL: usize = 2;
 
 /// A record whose hash never changes.
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the pages and hash chains that the table has released. Then reserves enough capacity that removing up to
-    /// `removals` more records from the table needs no allocation.
+    /// Frees the memory collected here, which the hash table no longer needs. Also reserves room to collect the garbage
+    /// from the next `removals` record removals, so that those removals do not have to allocate.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -130,7 +130,8 @@ impl<T: Hashed> Table<T> {
         page.entries.get_mut(number as usize % PAGE)?.value.as_mut()
     }
 
-    /// Returns the index of the record with this hash that satisfies `is_it`.
+    /// Looks up a record by its hash and returns its index. Hashes can collide, so the callback `is_it` decides whether
+    /// a candidate is the right record.
     pub(super) fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<u32> {
         if self.chain_count == 0 {
             return None;
@@ -204,7 +205,8 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // Moving to the next page also counts towards the `count` limit, even if the page was empty.
+            // Charge one extra slot for each page of records scanned. Otherwise, the `count` limit would not stop a
+            // scan through a long run of empty pages.
             left = left.saturating_sub(1);
         }
         None
@@ -342,7 +344,7 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Removes the last chain, and moves its records to the remaining ones.
+    /// Shrinks the table by one hash bucket (chain). The last bucket is removed, and its records are rehashed.
     fn join(&mut self) {
         let Some(last) = self.chains.last_mut() else { return };
         let first = last.pop().unwrap_or(NONE);
@@ -353,8 +355,8 @@ impl<T: Hashed> Table<T> {
         self.distribute(first);
     }
 
-    /// Moves each record in the chain starting at `first` to the chain that its hash now selects. Used after a chain is
-    /// split or removed.
+    /// Rehashes the linked list of records that starts at `first`, putting each record into the correct bucket. Called
+    /// after the number of buckets has changed.
     fn distribute(&mut self, first: u32) {
         let mut at = first;
         while at != NONE {

@@ -57,8 +57,8 @@ impl<'a> Differences<'a> {
         }
     }
 
-    /// Returns the frame that this node should send in place of the Java server's `frame`, or `None` if it should send
-    /// nothing.
+    /// Takes a frame recorded from the Java server, and returns the frame that zebu is expected to send at that point.
+    /// Returns `None` if zebu should send nothing.
     pub(super) fn expected(&mut self, frame: &Frame) -> Option<Vec<u8>> {
         if !self.steps().contains(&frame.name) {
             return Some(in_order(frame, &frame.payload));
@@ -213,9 +213,9 @@ fn with_create2(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Converts a failed multi's log record to this node's format. Java servers log the elements that precede the failed
-/// one as if they had succeeded, and only turn them into errors (with code 0) when applying the transaction. This node
-/// logs them as errors from the start.
+/// Converts Java's log record of a failed multi into the record that zebu writes. The two differ in the operations
+/// before the one that failed. Java logs those operations as successful, and turns them into errors with code 0 when it
+/// applies the transaction. zebu logs them as errors in the first place.
 fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::Multi(elements) = &mut record.txn else {

@@ -1,4 +1,4 @@
-//! A server that consists only of a node, without sockets or disks.
+//! An in-memory test server. It runs `Node`, the server's core state machine, without sockets or disks.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, VecDeque};
@@ -293,7 +293,8 @@ impl<'a> Server<'a> {
     }
 }
 
-/// Handles an authentication packet. In a real server, the connection handles such packets without the node.
+/// Handles an authentication packet. As in the real server, these packets are handled per connection and never reach
+/// the `Node` state machine.
 fn authenticate_conn(conn: &Conn, header: RequestHeader, body: &[u8]) {
     let Request::Auth { scheme, auth } = Request::decode(OpCode::Auth, body).unwrap() else {
         unreachable!("an auth packet");

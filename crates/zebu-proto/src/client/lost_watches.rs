@@ -33,7 +33,8 @@ const LISTS: [(LostWatch, &str); 5] = [
     (LostWatch::PersistentRecursive, "persistentRecursiveWatches"),
 ];
 
-/// The position of the next path in a request. The default is the first path.
+/// A cursor into the paths of a `SetWatches` or `SetWatches2` request, so that the paths can be read in batches. The
+/// default value points to the first path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LostWatchesPosition {
     /// Number of record bytes read so far.
@@ -55,10 +56,11 @@ pub struct LostWatches<'a> {
 }
 
 impl<'a> LostWatches<'a> {
-    /// Resumes reading at `position`, which must come from the same request.
+    /// Creates a reader for the paths in the request `body`, starting at `position`. Pass the default position, or one
+    /// from an earlier reader of the same request.
     ///
     /// # Errors
-    /// If the record ends before its first list.
+    /// If `body` is too short to contain the zxid that precedes the paths.
     pub fn from(op: OpCode, body: &'a [u8], position: LostWatchesPosition) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(body);
         Ok(Self {

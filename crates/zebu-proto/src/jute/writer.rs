@@ -15,8 +15,8 @@ pub trait Write {
         self.put(value.as_bytes());
     }
 
-    /// Like [`Write::put_shared`], but for a value that is not part of the tree. Implementations that track their
-    /// memory use must count this value's bytes.
+    /// Appends a value, and counts its bytes towards the writer's memory use if the writer tracks that. Use
+    /// [`Write::put_shared`] instead for data stored in a znode, which is in memory anyway and need not be counted.
     fn put_counted(&mut self, value: &Value) {
         self.put_shared(value);
     }

@@ -18,10 +18,13 @@ pub const INITIAL_ADDRESS_BYTES_MAX: usize = 2048;
 ///
 /// | field | bytes |
 /// |---|---|
-/// | version | long, [`ConnectionVersion`]; if not negative, the sid of a server before 3.5, which sends nothing else |
+/// | version | long, [`ConnectionVersion`], always negative |
 /// | sid | long |
 /// | length | int, 1 to [`INITIAL_ADDRESS_BYTES_MAX`] |
 /// | addresses | `host:port`, separated by vertical bars |
+///
+/// Servers older than ZooKeeper 3.5 send only their server id (sid). A first value that is not negative is therefore a
+/// server id, and no other fields follow.
 ///
 /// The receiver does not reply. The message must be sent in a single write, because Java ZooKeeper reads the addresses
 /// with one call and fails on a short read.

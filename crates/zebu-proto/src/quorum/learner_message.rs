@@ -55,7 +55,8 @@ pub enum LearnerMessage<B> {
     /// message acknowledges NEWLEADER and the whole history sent before it. The learner sends that acknowledgement
     /// again after UPTODATE.
     Ack {
-        /// The acknowledged transaction's zxid, or the zxid that starts the epoch.
+        /// The zxid of the acknowledged transaction. In a reply to NEWLEADER or UPTODATE, this is the first zxid of the
+        /// new epoch instead.
         zxid: Zxid,
     },
     /// PING: the reply to the leader's ping.

@@ -119,10 +119,10 @@ impl Notification {
 /// | 28 | epoch of the proposed leader | long; absent in the oldest (28-byte) format |
 /// | 36 | version | int, [`Notification::VERSION`]; ignored in the older 40-byte format |
 /// | 40 | configuration | int length, then its text, see [`super::QuorumConfig`]; from version 2 on |
-/// | after the text | change | a second configuration in the same format, not known to be committed; absent if there is none |
+/// | after the text | proposed configuration | optional; int length, then its text |
 ///
-/// Only zebu sends the second configuration (`change`). Java ZooKeeper ignores everything after the first
-/// configuration.
+/// The proposed configuration (`change`) is a membership change that the sender has seen, but that may not be committed
+/// yet. Only zebu sends this field. Java ZooKeeper ignores everything after the first configuration.
 ///
 /// The oldest format has no epoch field, so the epoch is taken from the zxid. A non-voting server sends [`Vote::NONE`].
 ///

@@ -453,8 +453,8 @@ mod tests {
         assert!(TxnRecord::decode(&bytes).is_err());
     }
 
-    /// Found by fuzzing: without a digest, a record with two empty paths looks like a record with a digest and no
-    /// paths.
+    /// Empty paths would make a closeSession record ambiguous. A list of two empty paths has the same bytes as a
+    /// digest, and both the list and the digest are optional. Found by fuzzing.
     #[test]
     fn an_empty_path_in_a_close_session_is_refused() {
         let closed = Txn::CloseSession {

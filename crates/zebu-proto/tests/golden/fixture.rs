@@ -38,7 +38,8 @@ pub(crate) struct Named {
 pub(crate) enum Setup {
     /// A standalone server that receives every kind of request.
     Standalone,
-    /// The leader of a three-server ensemble, and the same server after restarting without the other two.
+    /// A three-server ensemble, recorded at the leader. The recording continues after that server is restarted without
+    /// the other two.
     Ensemble,
     /// A standalone server that requires SASL and has TTL nodes disabled.
     Secured,
@@ -115,7 +116,7 @@ pub(crate) fn each_release_between(check: impl Fn(&[Between])) {
     }
 }
 
-/// A configuration, and the result of passing it to Java ZooKeeper's own classes.
+/// A recorded test case: the text of an ensemble configuration, and how Java ZooKeeper interpreted that text.
 pub(crate) struct Config {
     pub(crate) name: &'static str,
     pub(crate) text: String,

@@ -244,8 +244,8 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
-        // The transaction belongs to no session, so its session id is 0. `check` takes the session as an offset from
-        // the first session's id, so use the offset that yields 0.
+        // The server deletes containers on its own, so this transaction has session id 0. `check` adds its session
+        // argument to the id of the first session. Pass the negative of that id to get 0.
         let no_session = -run.session(0).0;
         check(run, "server/container", no_session, 0, 0x1_0000_000f, txn);
     });

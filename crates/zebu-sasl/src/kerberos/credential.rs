@@ -1,4 +1,4 @@
-//! A client's tickets and how to request them: RFC 4120, sections 3.1 and 3.3.
+//! Requests Kerberos tickets for a client. See RFC 4120, sections 3.1 and 3.3.
 
 use std::time::{Duration, SystemTime};
 

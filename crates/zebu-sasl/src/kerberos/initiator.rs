@@ -21,8 +21,8 @@ use super::ticket_cache;
 use super::token::{self, Content, Side};
 use crate::ClientStep;
 
-/// Minimum lifetime a ticket must have left to be used for a new exchange. Exchanges take time, so a ticket closer to
-/// expiry is replaced first.
+/// A ticket that expires within this time is replaced before a new authentication exchange starts. Otherwise, the
+/// ticket could expire during the exchange.
 const MIN_LIFE: Duration = Duration::from_secs(30);
 
 /// Minimum time between ticket renewal attempts.

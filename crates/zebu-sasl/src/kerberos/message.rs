@@ -362,7 +362,7 @@ sequence! {
 }
 
 sequence! {
-    /// `ETYPE-INFO2-ENTRY`: tells the client that the KDC has a key of this encryption type for it. The salt and
+    /// `ETYPE-INFO2-ENTRY`: the encryption type of one of the client's keys, as reported by the KDC. The salt and
     /// parameters are needed only to derive the key from a password.
     #[derive(Clone, Debug, Sequence)]
     EncryptionInfo {

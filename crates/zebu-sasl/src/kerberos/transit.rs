@@ -50,7 +50,8 @@ fn expand(field: &str, previous: &str) -> Option<String> {
 fn is_between(realm: &str, client: &str, server: &str) -> bool {
     let is_above = |below: &str| below == realm || below.strip_suffix(realm).is_some_and(|rest| rest.ends_with('.'));
     let common = ancestors(client).find(|ancestor| ancestors(server).any(|other| other == *ancestor));
-    // Realms above the first common ancestor are not on the path.
+    // The length check excludes realms above the nearest common ancestor. For example, `EXAMPLE.COM` lies between
+    // `A.EXAMPLE.COM` and `B.EXAMPLE.COM`, but `COM` does not.
     (is_above(client) || is_above(server)) && common.is_some_and(|common| realm.len() >= common.len())
 }
 

@@ -332,8 +332,8 @@ mod tests {
         assert_eq!(without_secrets(text), shown);
     }
 
-    /// A failed TLS handshake must be logged with its cause. The server remembers the errors that it has logged, in
-    /// order to suppress repeats. The test inspects that record instead of the log output.
+    /// A failed TLS handshake must be logged with its cause. The test does not capture the log. It looks for the error
+    /// in `client_faults`, which the server uses to avoid logging an error twice.
     #[test]
     fn failed_handshake_is_logged_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();

@@ -56,8 +56,8 @@ pub(super) struct Event {
 }
 
 pub(super) enum Kind {
-    /// A transaction was applied. The nodes that it changed are recorded only if they cannot be determined from the
-    /// client's request.
+    /// A transaction was applied. The journal also stores the paths that the transaction changed, except for a plain
+    /// setData, delete or setAcl. For those, the audit log takes the path from the client's request.
     Applied(Applied),
     /// A request was refused without a transaction.
     Refused(Xid),

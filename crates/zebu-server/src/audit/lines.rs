@@ -40,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The name of the client's last successful operation, such as `setData`. Clients often repeat an operation, so the
-    /// next field caches the log text for this operation.
+    /// The operation that the log text in `success` was formatted for, such as `setData`. Clients often repeat an
+    /// operation, so that text is reused until the operation changes.
     operation: &'static str,
     success: Vec<u8>,
 }

@@ -174,7 +174,8 @@ fn write_failure(lines: &mut Lines, client: &mut Client, asked: &Asked, target: 
     }
 }
 
-/// Pairs a request with its opcode. Returns `None` if the operation is not audited.
+/// Filters requests for the audit log. Returns the request with its decoded opcode if the operation is audited, and
+/// `None` otherwise.
 fn logged(frame: RequestFrame<'_>) -> Option<(OpCode, RequestFrame<'_>)> {
     let op = OpCode::from_i32(frame.op)?;
     operation(op).and(Some((op, frame)))

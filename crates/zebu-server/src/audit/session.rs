@@ -20,14 +20,14 @@ pub(super) struct Session {
     /// The client's identities as of its most recent request.
     ids: Arc<[Id]>,
     requests: VecDeque<Asked>,
-    /// Preformatted audit log text for each pending request, stored back to back. Each piece of text describes the node
-    /// that the request changes.
+    /// Part of the audit log line for each pending request, formatted in advance and stored back to back. Each part has
+    /// the znode's path, and its create mode or ACL where applicable.
     targets: Vec<u8>,
-    /// The position of the most recently finished request's log text in the `targets` buffer. The text before this
-    /// range is no longer needed.
+    /// The byte range in `targets` for the request that finished last. The bytes before this range are no longer
+    /// needed.
     target: Range<usize>,
-    /// The client as it appears in the audit log, with the identities it had when it sent the most recently finished
-    /// request.
+    /// The client's details for the audit log. Each request is logged with the identities that the client had when
+    /// sending it, so this field is updated as requests finish.
     client: Client,
 }
 
@@ -101,7 +101,8 @@ impl Session {
         self.requests.push_back(Asked {
             xid: frame.xid,
             op,
-            // A request is far shorter than 4 GiB, even with each character escaped.
+            // The length always fits in a `u32`: a request is far shorter than 4 GiB, even with every character
+            // escaped.
             target_bytes: u32::try_from(self.targets.len() - before).unwrap_or(0),
             has_path: target.is_some(),
             mode: target.flatten(),
@@ -109,9 +110,9 @@ impl Session {
         });
     }
 
-    /// Removes the oldest pending request that matches the predicate `is_it`, and calls `write` to log that request.
-    /// `write` receives the client's identities at the time of the request, the request, and the preformatted text with
-    /// the znode path. Any older requests are discarded, because they will never be answered.
+    /// Removes a finished request from the queue and logs it. The first request for which `is_it` returns `true` is
+    /// chosen. Older requests are discarded, because they will never be answered. The callback `write` does the
+    /// logging. Its arguments are the client as of that request, the request itself, and the formatted znode details.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {
@@ -137,8 +138,8 @@ impl Session {
         Some(asked)
     }
 
-    /// Frees the preformatted log text of finished requests. While other requests are pending, this is put off until
-    /// enough text has accumulated.
+    /// Removes the text of finished requests from the `targets` buffer. If requests are still pending, their text has
+    /// to be moved to the front. In that case, nothing is removed until a large part of the buffer can be reclaimed.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {

@@ -165,9 +165,9 @@ impl Draft {
         ));
     }
 
-    /// Adds a notice that an on/off setting has an unrecognized value. The server treats the value as `used`. Only the
-    /// value `word` would have had the opposite effect. For example, `forceSync=maybe` is treated as `yes`, because
-    /// only `no` turns syncing off.
+    /// Adds a notice that an on/off setting has an unrecognized value. `used` is the value that the server assumes.
+    /// `word` is what the operator must write to get the opposite behavior. For example, `forceSync=maybe` leaves
+    /// syncing on, so `used` is `yes` and `word` is `no`.
     pub(super) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,

@@ -65,8 +65,7 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
     let ensemble = &config.ensemble;
     if ensemble.reconfig_enabled && ensemble.dynamic_config_file.is_none() {
         match back_up(config_file) {
-            // Ignore the failed backup: a server that cannot write next to `zoo.cfg` cannot change `zoo.cfg` either, so
-            // no backup is needed.
+            // The location is read-only, so the server will never modify `zoo.cfg` and needs no backup.
             Err(error) if is_read_only(&error) => {}
             result => result?,
         }
@@ -138,13 +137,13 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the member list that `zoo.cfg` contained when the server saved membership version `version`. This is read
-/// from the `replaced` entry of the `.dynamic.kept` file at path `kept`. Returns `None` if that file is unreadable or
-/// is for another version.
+/// Returns the member list that was in `zoo.cfg` when the server saved membership version `version`. A copy of that
+/// list is stored in the file `kept`, under the key `replaced`. Returns `None` if the file is unreadable or belongs to
+/// another version.
 ///
-/// The caller uses the result to preserve manual edits. An operator may edit the list in `zoo.cfg` while the ensemble
-/// is running. After a restart, the server receives the unedited list from its peers again, with an unchanged version.
-/// Saving that list must not undo the edit. The edit takes effect once no running member uses the unedited list.
+/// The caller compares the result with the current `zoo.cfg` to detect a manual edit. Suppose that an operator edits
+/// the list and restarts one server. The other servers send it the old list, with the same version as before. Saving
+/// the old list must not undo the edit. The edit takes effect once no running member uses the old list.
 fn replaced_by(kept: &Path, version: ConfigVersion) -> Option<String> {
     let (text, _) = properties::decode(fs::read(kept).ok()?);
     let pairs = properties::parse(&text).ok()?;
@@ -485,7 +484,7 @@ mod tests {
     }
 
     /// An operator edits the member list in `zoo.cfg` and restarts the servers one by one. Each restarted server
-    /// receives the old list from the others, which must not undo the edit.
+    /// receives the old list from its peers. The operator's edit must survive this.
     #[test]
     fn edited_list_in_a_read_only_file_takes_effect_after_a_rolling_restart() {
         let home = Home::new();
@@ -515,8 +514,8 @@ mod tests {
         // If the operator edits `zoo.cfg` and the ensemble then commits a new membership version, the new version wins.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // Edit `zoo.cfg` so that it lists the same members as the list saved in the data directory. The saved list then
-        // stays in effect, along with its version.
+        // Now make `zoo.cfg` match the member list saved in the data directory. The two lists agree, so there is no
+        // edit to preserve, and the server keeps the saved version number.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

@@ -1,7 +1,8 @@
-//! Detects data directory names that look like mistakes, and directories that are configured under two paths.
+//! Checks the configured data directories. Detects names that look like mistakes, and different paths that lead to the
+//! same directory.
 //!
-//! Java creates a directory even if its name has a typo. zebu must find the data there when it replaces a Java server,
-//! so it uses the name as written and adds a notice about what looks wrong.
+//! A suspicious name causes a startup notice, but is never corrected. Java ZooKeeper creates the directory under the
+//! mistyped name, and zebu must find the data there after a migration.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -62,8 +63,8 @@ pub(super) fn find(
     }
 }
 
-/// If a directory name looks like a mistake, returns the reason. `written` is the original line in the configuration
-/// file.
+/// Checks a directory name for common mistakes, such as stray quotes, and returns an explanation for the operator if it
+/// finds one. `written` is the raw line from the configuration file, before escapes were decoded.
 fn strangeness(value: &str, written: Option<&str>) -> Option<&'static str> {
     if has_comment(value) {
         Some("a comment needs a line of its own")

@@ -399,8 +399,9 @@ fn add_dynamic_line(membership: &mut QuorumConfig, path: &Path, pair: &Pair, sev
     }
 }
 
-/// Reads a member list and its version from a file that the server wrote after a membership change. If the file
-/// contains a copy of the older list from `zoo.cfg`, returns that too.
+/// Reads a file that the server saved after a membership change, and returns the member list with its version. If the
+/// server could not update `zoo.cfg`, the file also records the list that `zoo.cfg` had at the time. That list is the
+/// second return value.
 fn read_changed(
     path: &Path,
     several: bool,

@@ -48,7 +48,7 @@ pub struct Notice {
 pub enum Level {
     /// Informational: the server does what the configuration file says, or what Java ZooKeeper would do.
     Info,
-    /// A setting is probably wrong, or does not have the intended effect.
+    /// Needs the operator's attention: a setting is probably wrong, or does not have the intended effect.
     Warning,
 }
 
@@ -218,8 +218,8 @@ pub enum NoticeKind {
     /// The data directory contains a saved member list. The server put it there after a membership change, because the
     /// directory containing `zoo.cfg` was not writable.
     KeptList {
-        /// Whether the saved list is used. It is ignored if the list in `zoo.cfg` has been edited since the membership
-        /// change.
+        /// Whether the server uses the member list from the data directory. It does not if an operator has since edited
+        /// the member list in `zoo.cfg`.
         is_in_force: bool,
     },
     /// A membership change moved this server's client port. The server could not update `zoo.cfg`, which still contains

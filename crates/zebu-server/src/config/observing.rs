@@ -63,7 +63,8 @@ pub struct Audit {
     pub file: Option<PathBuf>,
 }
 
-/// Logging settings that are needed only while the configuration is being loaded, to resolve the audit log's path.
+/// Temporary logging settings, used to resolve the audit log's path. They are discarded once the configuration has been
+/// loaded.
 #[derive(Default)]
 pub(super) struct ObservingDraft {
     /// `log.dir`

@@ -166,9 +166,8 @@ pub struct ConnectionThrottle {
     /// How much the probability of refusing a connection falls while the token bucket is nearly full, from 0 to 1
     /// (`connection_throttle_drop_decrease`).
     pub drop_decrease: f64,
-    /// Defines when the token bucket counts as nearly full: at most this fraction of its tokens is missing
-    /// (`connection_throttle_decrease_ratio`, from 0 to 1). The probability of refusing a connection falls only while
-    /// the bucket is nearly full.
+    /// Threshold for easing the throttle, from 0 to 1 (`connection_throttle_decrease_ratio`). For example, with 0.1,
+    /// the probability of refusing a connection falls only while the token bucket is at least 90% full.
     pub decrease_ratio: f64,
     /// Whether different kinds of session cost different numbers of tokens (`connection_throttle_weight_enabled`). If
     /// so, the bucket size and refill count are multiplied by `global_session_weight`.
@@ -487,10 +486,10 @@ pub struct Ensemble {
     ///
     /// With this setting, acknowledged writes can be lost in ways that are impossible in a three-server ensemble:
     ///
-    /// * If both files begin with `1` while both servers are running but partitioned, both become leader. When they
-    ///   reconnect, one server's writes are lost.
-    /// * A server that was down while the other one led alone lacks the writes made in the meantime. If it is then
-    ///   permitted to lead alone, these writes are lost.
+    /// * If the network separates two running servers and both files begin with `1`, both servers become leader. When
+    ///   they reconnect, one server's writes are lost.
+    /// * While one server is down, it misses the writes that the other server accepts. If the outdated server is later
+    ///   permitted to run on its own, those writes are lost.
     pub oracle_path: Option<PathBuf>,
     /// Port on which observers can follow this server instead of the leader (`observerMasterPort`).
     pub observer_master_port: Option<u16>,

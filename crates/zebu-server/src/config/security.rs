@@ -116,8 +116,8 @@ impl Default for Sasl {
 pub struct Kerberos {
     /// Kerberos configuration file (`java.security.krb5.conf`); `None` for the system default.
     pub config_file: Option<PathBuf>,
-    /// Default realm for principals that do not specify one (`java.security.krb5.realm`); `None` for the default realm
-    /// in the configuration file.
+    /// Realm to assume for principals that do not specify one (`java.security.krb5.realm`). If `None`, the realm is
+    /// taken from the Kerberos configuration file.
     pub default_realm: Option<String>,
     /// KDCs for the default realm (`java.security.krb5.kdc`). If the list is empty, the KDCs come from the Kerberos
     /// configuration file or DNS.

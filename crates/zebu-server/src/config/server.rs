@@ -111,10 +111,13 @@ impl Config {
     /// Defaults for values that a `zoo.cfg` does not set, as in Java ZooKeeper 3.9. There is no default data directory
     /// or port.
     ///
-    /// There are three deviations from Java. First, more four-letter commands are allowed, because they change nothing
-    /// and nearly all have short replies (see [`FourLetterWords::harmless`]). Second, the admin server is disabled,
-    /// because a program that embeds the server may need that port; [`Config::load`] enables it. Third,
-    /// `fastleader.maxNotificationInterval` is 2 s instead of one minute, so that an isolated server rejoins sooner.
+    /// Three defaults differ from Java:
+    ///
+    /// * More four-letter commands are allowed. The extra commands are read-only, and nearly all have short replies.
+    ///   See [`FourLetterWords::harmless`].
+    /// * The admin server is disabled, because a program that embeds zebu may need its port. [`Config::load`] enables
+    ///   the admin server.
+    /// * `fastleader.maxNotificationInterval` is 2 s instead of one minute, so that an isolated server rejoins sooner.
     ///
     /// Source: `QuorumPeerConfig`, `ZooKeeperServer` and the classes that read the system properties, release 3.9.5.
     #[must_use]

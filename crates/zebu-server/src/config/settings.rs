@@ -28,7 +28,8 @@ pub(super) struct Setting {
 /// field, in declaration order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Strength {
-    /// Whether the value comes from a system property that overrides `zoo.cfg`, as in Java.
+    /// Whether the value comes from one of the system properties that take precedence over `zoo.cfg`. Java ZooKeeper
+    /// gives these properties the same precedence.
     property_above_file: bool,
     name: Name,
     source: Source,
@@ -65,8 +66,8 @@ impl Setting {
         }
     }
 
-    /// Takes a description of this setting's allowed values, for use in an error message. Appends a hint if the
-    /// configured value contains a typical mistake, such as quotes or a trailing comment. See [`with_hint`].
+    /// Returns the error text `allowed`, which describes this setting's valid values. A hint is appended if the
+    /// configured value has a common mistake, such as quotes or a trailing comment. See [`with_hint`].
     pub(super) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
@@ -140,7 +141,7 @@ impl Settings {
 
     /// Returns whether this value takes effect, meaning that no other value for the key has a higher priority.
     pub(super) fn has_effect(&self, known: &Known) -> bool {
-        // Values for the same key never have the same priority, so the priority identifies the value.
+        // Comparing priorities is enough, because no two values for a key have the same priority.
         self.get(&known.key)
             .is_some_and(|setting| setting.strength == known.strength)
     }
@@ -353,8 +354,9 @@ impl Key {
         matches!(self.property, PropertyName::Stronger(name) if name == property)
     }
 
-    /// Returns the priority of the name `property` when it is used to set this key. The priority depends on whether
-    /// Java reads that name. A line in `zoo.cfg` counts as setting the property `zookeeper.<key>`.
+    /// Ranks `property` among the alternative names for this key, such as those with and without the `zookeeper.`
+    /// prefix. Names that Java ZooKeeper reads rank above names that it ignores. A line in `zoo.cfg` is ranked as the
+    /// property `zookeeper.<key>`.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {

@@ -20,9 +20,9 @@ const VARIABLES: [&str; 7] = [
     "_JAVA_OPTIONS",
 ];
 
-/// The variables that the JVM reads itself. In these, quotes group text with spaces, and a backslash is an ordinary
-/// character. Scripts expand all other variables unquoted (`java $JVMFLAGS`), so the shell splits them at spaces and
-/// leaves quotes and backslashes as they are.
+/// Environment variables that the JVM parses directly, without a shell. The JVM treats quoted text as part of one
+/// option, and a backslash as an ordinary character. All other variables are expanded unquoted by a start script, as in
+/// `java $JVMFLAGS`. The shell splits those at every space, and gives quotes and backslashes no special meaning.
 ///
 /// Source: `Arguments::parse_options_buffer` and `JLI_AddArgsFromEnvVar` of the JDK, `zkServer.sh`.
 const READ_BY_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];

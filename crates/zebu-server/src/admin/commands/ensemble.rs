@@ -9,8 +9,8 @@ use super::super::json::{Fields, Json};
 use super::fields;
 use crate::shared::{ServerRole, Shared};
 
-/// Returns the id to report as the leader's. The leader reports its own id. Any other server reports the server that it
-/// receives transactions from, which may be a follower if this server is an observer.
+/// Returns the server id that admin commands show as the leader. On the leader, this is its own id. On any other
+/// server, it is the id of the server that supplies the transactions. For an observer, that may be a follower.
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),

@@ -141,7 +141,7 @@ impl Command {
     }
 }
 
-/// The response to a command: fields, an error, or a complete HTTP response.
+/// The result of an admin command: named values to send as JSON, an error, or a ready-made HTTP response.
 enum Answer {
     Fields(Fields),
     Failure(StatusCode, String),

@@ -14,7 +14,8 @@ use crate::words::{connections, on_another_thread, wait_for_turn};
 /// Maximum size of the request body, which contains only a percentage.
 const BODY_BYTES_MAX: usize = 4096;
 
-/// Closes the percentage of connections given in the request body.
+/// Closes some of the client connections. The request body says what percentage to close, for example `{"percentage":
+/// 50}`.
 ///
 /// Source: `Commands.ShedConnectionsCommand` of release 3.10.
 pub(super) async fn shed(shared: &Arc<Shared>, mut request: Request) -> Option<Answer> {

@@ -31,7 +31,7 @@ pub(super) struct Word {
     /// Line number of the first character, starting from 1.
     pub(super) line: u32,
     parts: Vec<Part>,
-    /// Length in bytes of the text before the first quote, backslash or variable reference.
+    /// Length in bytes of this word's plain prefix, which ends at the first quote, backslash or variable reference.
     plain_bytes: usize,
 }
 
@@ -164,8 +164,8 @@ impl<'a> Lexer<'a> {
         self.chars.peek() == Some(&expected) && self.next_char().is_some()
     }
 
-    /// Reads the separator after a command, such as `;` or `&&`. The separator determines whether the next command
-    /// always runs.
+    /// Reads the separator after a command, and records whether the next command is conditional. For example, a command
+    /// after `&&` is conditional, while a command after `;` normally is not.
     fn separator(&mut self) {
         let c = self.next_char();
         self.joined = match c {

@@ -33,8 +33,8 @@ pub(super) struct Key {
 pub(super) enum PropertyName {
     /// The key, prefixed with `zookeeper.`.
     Prefixed,
-    /// The system property has the same name as the key, with or without the `zookeeper.` prefix. Older ZooKeeper
-    /// releases omit the prefix.
+    /// The property is named either `zookeeper.<key>` or just `<key>`. The short form comes from older ZooKeeper
+    /// releases.
     PrefixedOrBare,
     /// The system property has the same name as the key, without a prefix. Java reads only this property; zebu also
     /// reads the key from `zoo.cfg`.
@@ -213,8 +213,8 @@ const fn not_yet(name: &'static str, property: PropertyName, what: &'static str)
     not_yet_but(name, property, what, &[])
 }
 
-/// Creates the row for a key that zebu does not support yet. Setting the key produces a warning, unless the value is
-/// listed in `quiet`. The values in `quiet` ask for what zebu does anyway.
+/// Creates the table row for a key that zebu does not support yet. Setting the key normally produces a warning. `quiet`
+/// lists the values that need no warning, because they match zebu's behavior.
 const fn not_yet_but(
     name: &'static str,
     property: PropertyName,
@@ -228,7 +228,7 @@ const fn nothing(name: &'static str, property: PropertyName, why: &'static str) 
     row(name, property, Meaning::Nothing { why, set: None })
 }
 
-/// Creates the row for a key that has no effect, but must have a valid value.
+/// Creates the table row for a key that has no effect in zebu. The key's value is still validated.
 const fn nothing_checked(name: &'static str, property: PropertyName, why: &'static str, set: Set) -> Key {
     let set = Some(set);
     row(name, property, Meaning::Nothing { why, set })

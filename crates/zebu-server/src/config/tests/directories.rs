@@ -83,8 +83,8 @@ fn data_directory_of_a_java_server_is_found() {
     assert!(notices[0].contains("and would use another directory"), "{notices:?}");
     let escaped = "dataDir=DIR/gr\\u00f6\\u00dfe";
     assert_eq!(load_in(dir.path(), &[], escaped).unwrap(), (config, vec![]));
-    // Java decodes `\uXXXX` escapes correctly. If the locale does not support the resulting characters, however, Java
-    // still creates the directory with `?` in their place.
+    // Even a name written with `\uXXXX` escapes can end up as `gr??e` on disk. When Java creates the directory, it
+    // substitutes `?` for each character that the locale cannot encode.
     let (config, _) = load_in(dir.path(), &["gr??e/version-2"], escaped).unwrap();
     assert_eq!(config.data_dir, dir.path().join("gr??e"));
 }
