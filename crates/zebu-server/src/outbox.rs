@@ -198,10 +198,10 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Appends a watch event or a reply from the node thread. Returns the size of the backlog of such output. This
-    /// backlog can grow even if the client has stopped reading, so the caller closes the connection if it gets too
-    /// large. Node data shared with the tree is not counted. Neither are replies appended by other means, so a client
-    /// is not disconnected just for reading one large reply slowly.
+    /// Appends a watch event or a reply from the node thread. Returns how many bytes from calls to `push` are still
+    /// unsent. These bytes keep piling up if the client stops reading, so the caller closes the connection when there
+    /// are too many. The count excludes node data that is shared with the tree. It also excludes replies queued without
+    /// `push`, so that a client is not disconnected just for reading one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -250,16 +250,16 @@ impl Outbox {
         self.queue.lock().counted
     }
 
-    /// Calls `visit` for each piece of node data that unsent replies reference in the tree. Returns whether the caller
-    /// must wake the connection's task. This can be necessary because the call briefly holds the writer lock: another
-    /// thread that finds the lock taken assumes that the output is being written, and gives up.
+    /// Calls `visit` for each node value that an unsent reply holds by reference. If this returns `true`, the caller
+    /// must wake the connection's task. The reason is that this method briefly takes the writer lock. A thread that
+    /// tries to flush at that moment assumes that another thread is already writing, and leaves the output unsent.
     #[must_use]
     pub(crate) fn each_shared(&self, mut visit: impl FnMut(&Value)) -> bool {
         if self.len() == 0 {
             return false;
         }
-        // Also visit the value that is partly written, unless another thread holds the writer lock. In that case, the
-        // value is being sent right now, so the client is not stalled.
+        // A partly sent node value is held by the writer, not by the queue, so include it here. Skip it if another
+        // thread has the writer lock: that thread is sending the value right now, so the client is not stalled.
         if let Some(writer) = self.writer.try_lock()
             && let Some(Chunk::Shared(value)) = &writer.current
         {
@@ -276,7 +276,8 @@ impl Outbox {
         queue.rope = Rope::default();
         self.count(&mut queue, limits);
         drop(queue);
-        // If another thread is writing at this moment, it will find the queue empty and stop.
+        // Do not wait for the writer lock. A thread that holds the lock will stop by itself, because the queue is now
+        // empty.
         if let Some(mut writer) = self.writer.try_lock() {
             *writer = Writer::default();
             self.writing.store(0, Ordering::Relaxed);
@@ -366,8 +367,8 @@ impl Outbox {
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    // Free the bytes already written, because they no longer count toward the memory limits. The client
-                    // may take a long time to read the rest.
+                    // The client may take a long time to read the rest, so free the part that was already sent.
+                    // Otherwise, that part would occupy memory that the limits no longer account for.
                     *offset = chunk.shrink(*offset);
                     self.queue.lock().rope.shrink();
                     return Ok(Flushed::Blocked);
@@ -449,8 +450,8 @@ mod tests {
         Outbox::new(socket.unwrap().into_split().1, None)
     }
 
-    /// Node data shared with the tree does not count as memory used by replies. A long list of children is also shared,
-    /// between replies, but it is not part of the tree. It must therefore be counted.
+    /// Replies can hold both node data and long child lists by reference. Node data is not charged to the replies,
+    /// because the tree already stores it. A child list takes extra memory, so it must be charged.
     #[tokio::test]
     async fn shared_bytes_that_are_not_part_of_the_tree_count_as_memory_of_replies() {
         const LEN: usize = 1 << 20;
@@ -471,8 +472,8 @@ mod tests {
         let (outbox, limits) = (outbox().await, limits());
         let mut queue = outbox.lock();
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
-        // Append a 1000-byte reply directly, then push a second 10-byte event. The backlog size that `push` returns
-        // must include both events, but not the reply.
+        // The push above represents a 10-byte watch event. Now queue a 1000-byte reply without `push`, and push another
+        // event. Only the two events must be counted.
         queue.rope.put(&[0; 1000]);
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}

@@ -20,9 +20,9 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections that the node thread writes to after each batch of events. This limits the writing to
-/// a few milliseconds. Any remaining connections wait for later batches, for example after a change to a node that
-/// 100,000 clients watch. New requests cannot outpace the writes, because a batch of events is also limited to 2048
+/// Maximum number of connections that the node thread writes to after each batch of events. The limit keeps the writing
+/// down to a few milliseconds, even if 100,000 clients must be notified of one change. The remaining connections are
+/// served after later batches. The writing keeps up with new requests, because a batch holds requests from at most 2048
 /// clients.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
@@ -37,8 +37,8 @@ pub(crate) struct Replies {
     hopeless: Vec<SocketAddr>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
-    /// Zxid of the last applied transaction, for the statistics of new sessions. It is updated after each transaction,
-    /// and read from the tree again before each session request is handled.
+    /// Zxid of the last applied transaction. When a client creates a session, this zxid is recorded in the statistics
+    /// of its connection. Updated after each transaction and before each client handshake.
     last_zxid: Zxid,
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
@@ -46,16 +46,17 @@ pub(crate) struct Replies {
     /// The most recent consecutive replies to one connection. They are not yet reflected in that connection's counters;
     /// [`Replies::finish_run`] updates the counters for all of them at once.
     run: Option<AnsweredRun>,
-    /// Number of packets sent since the last flush. `sent_bytes` is the length of the last packet.
+    /// Number of packets sent since the last flush.
     sent: u64,
+    /// Length of the most recent packet. Reset to zero once the packet is counted as a reply or a watch event.
     sent_bytes: usize,
     /// Total length of the watch events sent since the last flush, without their four-byte length prefixes.
     event_bytes: usize,
     /// Number of writes since the last flush that were not answered because their clients had closed the connections.
     unanswered: u64,
     read_latency: Run,
-    /// Latency of reads that had to wait for an earlier request. The node thread answers only such reads, so this field
-    /// gets the same samples as `read_latency`. The two fields feed different metrics.
+    /// Latency samples for the metric `read_commitproc_time_ms`, which covers reads that had to wait for an earlier
+    /// request. Every read that the node thread answers is of this kind, so the samples equal those in `read_latency`.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -129,8 +130,8 @@ impl Outputs<ConnHandle> for Replies {
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
-        // The connection's task may be paused until it has no requests in flight. Put the connection on the list that
-        // `write_out` processes, so that the task is woken.
+        // The connection's task may be waiting for `in_flight` to drop to zero. Add the connection to `noted`, so that
+        // `write_out` wakes the task.
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push_back(conn.clone());
         }
@@ -140,8 +141,8 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
-        // Count the response as sent now rather than in `write_out`, because the connection's own task may wake up and
-        // send it before `write_out` runs.
+        // Count the handshake response as sent right away. `write_out` would be too late: the task that serves this
+        // connection may wake up and send the response first.
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
@@ -202,8 +203,8 @@ impl Replies {
     /// handles the event.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // Refresh `last_zxid` for the new session. It is normally set when a transaction is applied, but a local
-            // session is created without one.
+            // The statistics of a new session need an up-to-date `last_zxid`. Applying a transaction normally updates
+            // it, but creating a local session involves no transaction.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {
@@ -293,8 +294,8 @@ impl Replies {
         }
     }
 
-    /// Counts the last packet sent as a watch event, unless it was a reply. Counting a reply resets `sent_bytes` to
-    /// zero, so any size left there belongs to a watch event.
+    /// If the most recent packet was a watch event, adds its length to `event_bytes`. After a reply, this adds nothing,
+    /// because `sent_bytes` was reset to zero when the reply was counted.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);

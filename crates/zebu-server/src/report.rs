@@ -274,8 +274,8 @@ mod tests {
         ] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
-        // Other threads may have been waiting for these locks, and take them as soon as they are released. Retry until
-        // a report finds the tree unlocked.
+        // Another thread may grab the locks as soon as this test releases them. So keep generating reports until one
+        // shows the tree as unlocked.
         let mut reports = std::iter::repeat_with(|| report(&server)).take(1000);
         let is_free = |text: String| text.contains("last_zxid=0x0") && text.contains("tree=\"free\"");
         assert!(reports.any(is_free), "{}", report(&server));

@@ -19,7 +19,8 @@ use crate::words::Word;
 mod authentication;
 mod throttled;
 
-/// Maximum number of requests answered each time the applied state is locked, so that writers do not wait long.
+/// Maximum number of requests that a connection answers before it releases its read lock on the tree. The limit keeps
+/// writers from waiting long.
 const READS_PER_LOCK: usize = 256;
 
 /// Maximum size of a child list or ACL that the node thread will copy into a reply, since all clients wait during the
@@ -31,7 +32,8 @@ const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 /// replies. Without this limit, the replies could pile up until the server had to close the connection.
 const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 
-/// The applied state is unlocked after this many bytes have been copied into replies, so that writers do not wait long.
+/// A connection releases its read lock on the tree after copying this many bytes into replies. The limit keeps writers
+/// from waiting long.
 const BYTES_PER_LOCK: usize = 256 << 10;
 
 /// Maximum size of a watch re-registration request handled on the node thread. Longer ones are handled on the
@@ -65,8 +67,8 @@ pub(crate) struct Requests {
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
     /// register its watches again. The server handles a long list of watches in several steps.
     next_watch: LostWatchesPosition,
-    /// Bytes of child names and ACL entries needed to answer the requests that this connection has submitted to the
-    /// node thread. Limited by `NODE_LISTS_BYTES_MAX`.
+    /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
+    /// requests. At most `NODE_LISTS_BYTES_MAX` bytes.
     node_lists_bytes: u32,
     /// The time at which the server started throttling this connection, or `None` if it is not throttled. The server
     /// throttles connections when too many requests are in flight.
@@ -202,8 +204,8 @@ impl Turn<'_> {
         // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
         // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
-        // The statistics should show this connection as paused. Set the flag here, because `pause_if_in_flight` sets it
-        // only for a connection with requests in flight.
+        // The connection is about to wait, so mark it as paused for the statistics. `pause_if_in_flight` has done so
+        // only if the connection has requests in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
             self.is_throttled = true;
@@ -297,7 +299,8 @@ impl Turn<'_> {
         u32::try_from(bytes).ok()
     }
 
-    /// Returns whether the node thread must handle a request.
+    /// Returns whether requests with this opcode must go to the node thread, the server's single thread for ordering
+    /// and applying writes.
     fn needs_node(&self, op: i32) -> bool {
         zebu_node::needs_node(op, self.shared.config.is_distributed())
     }
@@ -375,9 +378,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // Count the full size of a long child list toward the memory limit. Node data is shared with the tree,
-                // but a child list needs memory of its own. Several replies may share one list, but the limit cannot
-                // rely on that, because the list may change between replies.
+                // Charge the whole reply to the memory limit. Unlike node data, a long child list needs memory outside
+                // the tree. Replies can share a list, but assume that they do not: the children may change from one
+                // reply to the next.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
@@ -473,8 +476,8 @@ impl Turn<'_> {
     }
 
     /// Collects consecutive requests into a batch for the node thread. `bytes` holds the unhandled requests, and
-    /// `frame` is the first of them, already parsed. If the reply to `frame` contains child names or an ACL,
-    /// `list_bytes` is their size (see [`Self::node_cost`]).
+    /// `frame` is the first of them, already parsed. `list_bytes` is the size of any child list or ACL in the first
+    /// request's reply, as computed by [`Self::node_cost`].
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
         let mut used = 0;
         let mut flow = Flow::Read;

@@ -31,7 +31,8 @@ impl RoomThread {
                 let was_low = shared.disk_room.is_low();
                 pause = shared.disk_room.measure_disks();
                 if shared.disk_room.is_low() != was_low {
-                    // Wake the node thread, which checks the result after each batch of events.
+                    // Free disk space has become low, or has recovered. Wake the node thread so that it notices: it
+                    // checks for low disk space after each batch of events.
                     shared.queue.wake();
                 }
             }

@@ -39,9 +39,9 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// Limits log growth when the log has its own disk. Between snapshots, the log needs to grow by at most one eighth of
-/// that disk's free space, however large the tree is. A log file can be deleted only after several newer snapshots
-/// exist, so infrequent snapshots would let the log fill a small disk.
+/// Keeps the log from filling its disk, if it has a disk of its own. Normally, the larger the tree, the more the log
+/// must grow before the next snapshot. This divisor caps the required growth at one eighth of the disk's free space.
+/// The cap is needed because a log file can be deleted only after several newer snapshots exist.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -146,14 +146,15 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// Threshold for the number of transactions since startup, derived from `snapCount`. A snapshot is due when this
-    /// threshold or `log_bytes` is exceeded, and the `growth` condition is also met.
+    /// Threshold for the number of transactions since startup, derived from `snapCount`. Exceeding either this
+    /// threshold or `log_bytes` triggers a snapshot, provided that the log has grown enough relative to the tree size
+    /// (see `growth`).
     txns: u64,
     /// Threshold for the number of bytes logged since startup, derived from `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// How much the log must grow before the next snapshot, as `(since, percent)`. Growth is measured from `since`, the
-    /// total bytes logged at the last snapshot. It must reach about `percent` percent of the tree size. `None` after
-    /// startup, when the growth since the last snapshot is unknown.
+    /// The minimum log growth before the next snapshot. The first number is the baseline: the total bytes logged at the
+    /// time of the last snapshot. The second is the approximate growth required, as a percentage of the tree size.
+    /// `None` after startup, when the baseline is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -229,8 +230,8 @@ impl Snapshots {
     }
 
     /// Returns whether a snapshot is due. `txns` and `log_bytes` are the count and total size of all transactions since
-    /// startup. Calls `tree_bytes` only if the result depends on the tree size. `log_room` is the free space on the
-    /// log's disk, if the snapshots are on a different disk.
+    /// startup. `tree_bytes` is called only if the tree size is needed. `log_room` is the free space on the log's disk.
+    /// Pass `None` if the log and the snapshots share a disk.
     pub(crate) fn is_due(
         &self,
         txns: u64,
@@ -546,7 +547,8 @@ mod tests {
         assert_eq!(files(), before);
     }
 
-    /// In an ensemble, a server with a slow disk applies transactions before its own log has them.
+    /// In an ensemble, a server with a slow disk can apply a transaction before logging it. A snapshot must not be
+    /// completed until all of its transactions are logged.
     #[test]
     fn snapshot_is_completed_when_the_log_has_its_last_transaction() {
         let dir = tempfile::tempdir().unwrap();

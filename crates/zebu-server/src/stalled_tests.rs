@@ -407,8 +407,8 @@ fn a_server_ends_although_a_word_waits_for_its_node() {
     running.server.stop();
 }
 
-/// Tests a server that fails to create a new log file. The server needs that file for the first transaction after the
-/// client's session is created.
+/// Checks that a log failure during shutdown is reported in the exit code. The tiny size limit forces the client's
+/// write into a new log file. Creating that file fails, because the test has deleted the data directory.
 fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     let running = start(|config| config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1));
     let mut client = Client::new(running.address, 30_000);

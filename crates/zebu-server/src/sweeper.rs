@@ -110,7 +110,8 @@ struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.
     is_tight: bool,
-    /// Whether large requests are waiting for memory because incomplete requests have used it up.
+    /// Whether any connection is waiting for memory to receive a large request. This happens when partly received
+    /// requests occupy the memory set aside for that purpose.
     is_crowded: bool,
     /// Time limit for a client to request a session, in milliseconds. Also the interval at which silent connections are
     /// checked.

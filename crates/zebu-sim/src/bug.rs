@@ -28,8 +28,9 @@ pub enum Bug {
     SnapshotSurvivesTruncation,
     /// When a log is truncated to a zxid it does not contain, the first record after that zxid wrongly survives.
     FirstRecordSurvivesTruncation,
-    /// A leader tells a learner to truncate its log back to a transaction that may not be in that log, for example
-    /// because the learner received it in a snapshot. A Java learner then keeps a transaction that was never committed.
+    /// A leader orders a learner to truncate its log to a zxid that the log may not contain. For example, the learner
+    /// may have received that transaction in a snapshot. If the zxid is missing, a Java learner keeps the next record
+    /// in its log, although that record was never committed.
     TruncatesAnywhere,
     /// ZOOKEEPER-5094: after an interrupted synchronization, a server claims to have the transactions it received so
     /// far, although they are only in memory.
@@ -82,8 +83,9 @@ pub enum Bug {
     /// A server does not save the last proposed ensemble configuration. After a restart, it knows only the committed
     /// one.
     LastSeenForgotten,
-    /// A server overwrites newer data with an outdated tree. The server was interrupted while saving a leader's tree,
-    /// and Java ZooKeeper then used the data directory. At its next startup, zebu wrongly finishes saving the old tree.
+    /// A server overwrites newer data with an outdated tree. First, zebu is interrupted while saving a tree from the
+    /// leader. Next, Java ZooKeeper runs on the same data directory. Finally, zebu starts again and wrongly finishes
+    /// saving the old tree.
     InstallCompletedLate,
     /// ZOOKEEPER-4643: a learner saves the leader's epoch too early, before receiving the leader's transactions. The
     /// epoch goes into a file that Java ZooKeeper reads. A Java server started on this data directory then wrongly
@@ -113,8 +115,8 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server forgets a configuration change that is in its log. The server saves a later change, but never logs it.
-    /// When the server discards the later change, it fails to fall back to the logged one.
+    /// A server loses track of a configuration change that is in its log. Suppose that change A is logged, and a later
+    /// change B is saved but never reaches the log. When the server discards B, it should fall back to A, but does not.
     LoggedListReplaced,
     /// A server forgets a configuration change while it is receiving the leader's tree. That is too early: the change
     /// remains in the server's log until the tree has been saved.
@@ -134,7 +136,8 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// Returns the corresponding fault in `zebu-member`, if this is a protocol fault.
+    /// Some bugs are injected by switching on a `Fault` in the protocol code of `zebu-member`. Returns that `Fault`, or
+    /// `None` if this bug is injected elsewhere.
     pub(crate) const fn in_member(self) -> Option<Fault> {
         match self {
             Self::HistoryAckedBeforeDurable => Some(Fault::AcknowledgesEarly),

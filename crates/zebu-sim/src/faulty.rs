@@ -28,7 +28,7 @@ pub(crate) struct Wrong {
     /// The `acceptedEpoch` value that still has to be saved. [`Bug::EpochFilesSwapped`] postpones saving it until after
     /// `currentEpoch` has been saved.
     accepted: Option<Epoch>,
-    /// The zxid that this server believes is its last transaction, although the log on disk may contain later ones.
+    /// The zxid at which this server believes that its log ends. The log on disk may still contain later transactions.
     truncated: Option<Zxid>,
     /// Whether the disk has ever been nearly full while this process was running.
     pub(crate) was_low: bool,
@@ -43,8 +43,8 @@ impl Machine {
                 self.wrong.accepted = Some(epoch);
                 return Ok(());
             }
-            // Injected fault: do not save intermediate epochs. The transactions that a learner receives from the leader
-            // can span several older epochs. A correct learner advances `currentEpoch` step by step as it logs them.
+            // The transactions that a learner receives from the leader can span several older epochs. A correct learner
+            // saves each of those epochs as `currentEpoch` while it logs them. The injected fault skips these saves.
             (Some(Bug::EpochClaimedEarly), EpochFile::Current) if epoch < self.accepted => return Ok(()),
             _ => self.store.write_epoch(file, epoch)?,
         }
@@ -155,7 +155,7 @@ impl Machine {
         Ok(None)
     }
 
-    /// Replaces all files on disk with the tree that a leader has sent.
+    /// Saves a tree from the leader as a snapshot, which normally replaces the server's old snapshots and logs.
     pub(crate) fn install(&self, received: &Dump) -> Stored<()> {
         let is_ahead = self.logged < received.zxid && self.is_trusted;
         match self.bug {

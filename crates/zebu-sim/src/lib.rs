@@ -333,8 +333,8 @@ pub struct Report {
     pub synced_reads: u64,
     /// Number of synchronizations in which a learner received only its missing transactions.
     pub diffs: u64,
-    /// Number of synchronizations for which the leader had to read older transactions from its log on disk. Also
-    /// included in `diffs`.
+    /// Number of synchronizations for which the leader had to read older transactions from its log on disk. These
+    /// synchronizations are also counted in `diffs`.
     pub log_reads: u64,
     /// Number of synchronizations in which a learner had to truncate its log.
     pub truncations: u64,

@@ -49,14 +49,13 @@ pub(crate) struct Setup {
     pub(crate) bug: Option<Bug>,
     /// Whether the server writes its files the way a Java server does.
     pub(crate) is_java: bool,
-    /// Whether to inject frequent power failures while the server saves the tree or transactions that it receives
-    /// during synchronization.
+    /// Whether to inject frequent power failures during synchronization, while the server is saving the leader's data.
     pub(crate) is_interrupted: bool,
     /// Whether the server acknowledges each transaction individually during synchronization, before it acknowledges
     /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// A tree to save at startup, replacing the files on disk. Set only for [`Bug::InstallCompletedLate`], if the
-    /// previous process stopped while saving this tree from the leader.
+    /// A tree that the previous process received from the leader, but did not finish saving. The new process saves it
+    /// at startup, overwriting the data on disk. Set only for [`Bug::InstallCompletedLate`].
     pub(crate) interrupted: Option<Dump>,
 }
 
@@ -74,8 +73,8 @@ impl Process {
         }
         let (tree, recovered, recent) = load(&store)?;
         setup.peer.is_untrusted = !recovered.trustworthy;
-        // A server that has lost its data must not write a snapshot: at the next start, an empty tree on disk would be
-        // mistaken for its history.
+        // A server that has lost its data must not write this empty snapshot. At the next start, the server would find
+        // a valid snapshot and wrongly conclude that its data is intact.
         if recovered.needs_snapshot && recovered.trustworthy {
             write_snapshot(&store, &dump(&mut Tree::new(Settings::default())))?;
         }

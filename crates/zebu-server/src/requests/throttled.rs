@@ -86,8 +86,8 @@ impl Turn<'_> {
     }
 }
 
-/// Returns whether an operation may be refused for waiting too long. Connection-level operations are never refused, as
-/// they never wait in Java ZooKeeper. Source: `Request.isThrottlable`.
+/// Returns whether the server may refuse this kind of request when it has waited too long. Pings, session closes and
+/// authentication requests are exempt, because Java ZooKeeper never throttles them. Source: `Request.isThrottlable`.
 fn is_throttlable(op: i32) -> bool {
     ![OpCode::Ping, OpCode::CloseSession, OpCode::Auth, OpCode::Sasl]
         .map(OpCode::code)

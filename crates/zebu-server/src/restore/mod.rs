@@ -70,7 +70,7 @@ pub(crate) enum RestoreError {
     /// The disk has no room for the snapshot or for the changes.
     #[error("The disk has no room for {0}, and nothing has changed")]
     NoRoom(&'static str),
-    /// This server is not the leader, and its tree differs from the snapshot.
+    /// Restoring the snapshot would change the tree. Only the leader can do that, and this server is not the leader.
     #[error("Only the leader restores snapshots, and nothing has changed; send this request to the leader")]
     NotLeading,
     #[error(
@@ -81,7 +81,8 @@ pub(crate) enum RestoreError {
     Disk(String),
 }
 
-/// Receives a snapshot in chunks from the `portions` channel, and restores it. `None` marks the end of the snapshot.
+/// Receives a snapshot and restores the tree from it. The snapshot arrives piece by piece on the channel, followed by
+/// `None`.
 ///
 /// # Errors
 /// If the snapshot is not restored completely.
@@ -102,8 +103,8 @@ pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) 
     } else {
         let replaced = work.replace();
         work.in_flight.clear();
-        // Ignore errors: this step fails only if the server's role has changed, and a role change unblocks client
-        // writes anyway.
+        // `RestoreStep::End` unblocks client writes. It fails only if the server's role has changed. A role change also
+        // unblocks the writes, so ignore the error.
         let _ = work.submit(RestoreStep::End).and_then(|()| work.finish());
         replaced?;
     }
@@ -238,7 +239,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Waits until every step's changes have been applied.
+    /// Waits until the node thread has applied all the changes that this restore has submitted.
     fn finish(&mut self) -> Result<(), RestoreError> {
         while !self.in_flight.is_empty() {
             self.wait_for_oldest()?;

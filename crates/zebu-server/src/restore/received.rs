@@ -21,8 +21,8 @@ const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
 /// Zxid to put in the received snapshot's file name. The real zxid is not needed, because there is no transaction log
-/// to replay. If the file is incomplete, a zxid of 0 makes the storage layer load no tree instead of returning an
-/// error. `load` then reports the problem.
+/// to replay. Zero has an advantage if the file is incomplete: the storage layer skips the file instead of failing, and
+/// `load` can report the problem itself.
 const ZXID: Zxid = Zxid::ZERO;
 /// Free disk space that must remain while a snapshot is being received, in bytes, in addition to the disk space
 /// reserve. Checked before each chunk is written.

@@ -224,8 +224,8 @@ impl SlowRequests {
         !self.found.is_empty()
     }
 
-    /// Logs and exports the requests collected by [`SlowRequests::observe`]. Their replies were written to the sockets
-    /// between the timestamps `applied` and `replied`.
+    /// Logs and exports the requests collected by [`SlowRequests::observe`]. The two arguments are the times just
+    /// before and just after the replies were written to the sockets.
     #[cold]
     pub(crate) fn report(&mut self, applied: Millis, replied: Now) {
         for Found {

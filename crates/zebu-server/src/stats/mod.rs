@@ -117,7 +117,7 @@ pub(crate) struct RequestCounts {
     pub(crate) ensemble_names_skipped: Counter,
     /// Number of times a connection had to wait because too many requests were in flight.
     pub(crate) throttle_waits: Counter,
-    /// How long a connection waited each time too many requests were in flight, in milliseconds.
+    /// Duration of each wait counted in `throttle_waits`, in milliseconds.
     pub(crate) throttled_ms: Distribution,
     /// Number of requests refused because they had waited too long.
     pub(crate) throttled: Counter,
@@ -191,8 +191,8 @@ pub(crate) struct EnsembleCounts {
     pub(crate) lookings: Counter,
     /// Duration of each election, in milliseconds.
     pub(crate) election_ms: Distribution,
-    /// Duration of each period in which this server did not serve clients, in milliseconds. `leader_unavailable_ms`
-    /// covers only the periods that ended when this server became the leader.
+    /// Duration of each interruption in this server's service to clients, in milliseconds. If the server comes back as
+    /// the leader, the interruption is also recorded in `leader_unavailable_ms`.
     pub(crate) unavailable_ms: Distribution,
     pub(crate) leader_unavailable_ms: Distribution,
     /// Time from connecting to the leader until this server is synchronized with it, in milliseconds.
@@ -237,8 +237,9 @@ pub(crate) struct AdminCounts {
     pub(crate) restores_limited: Counter,
     /// Duration of each successful restore, in milliseconds.
     pub(crate) restore_ms: Distribution,
-    /// Number of plain-text connections to an admin port that also accepts TLS. The counter belongs to the admin
-    /// server, which starts before these statistics exist. This field is set once the server has loaded its data.
+    /// Number of plain-text connections to an admin port that also accepts TLS. The admin server starts before this
+    /// struct exists, so it creates the counter itself. The counter is attached here once the server has loaded its
+    /// data.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 

@@ -13,7 +13,7 @@ use super::Distribution;
 
 /// How often the server saves a copy of each histogram's counts.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(120);
-/// Number of copies kept. Together, they cover the last 8 to 10 minutes.
+/// How many earlier copies of each histogram are kept. The oldest copy is 8 to 10 minutes old.
 const COPIES: usize = 5;
 
 /// A histogram's earlier counts, oldest first.

@@ -13,8 +13,8 @@ use zebu_proto::Value;
 use crate::conn::Conn;
 use crate::shared::Shared;
 
-/// Number of connections to examine before yielding to other tasks on this thread. The unsent replies of one connection
-/// refer to at most about 100 node values.
+/// Number of connections to examine before yielding to other tasks on this thread. Each connection takes little time,
+/// because its unsent replies hold at most about 100 node values.
 const CONNECTIONS_AT_ONCE: usize = 64;
 /// How long to wait between memory measurements, as a multiple of the time that the last measurement took.
 const PAUSE: u32 = 10;
@@ -27,12 +27,13 @@ pub(super) struct Replaced {
     next: Instant,
 }
 
-/// Reference counts for one node's data, which unsent replies refer to.
+/// Reference counts for a node value that appears in unsent replies. Comparing the two counts shows whether the tree
+/// still holds the value.
 #[derive(Default)]
 struct Found {
     /// Number of references from unsent replies.
     replies: usize,
-    /// Total number of references, including the tree's reference if the tree still holds the data.
+    /// Number of all references to the value: those from replies, plus one if the value is still in the tree.
     holders: usize,
 }
 
@@ -49,8 +50,8 @@ impl Replaced {
         self.by_conn.get(&conn.id).copied().unwrap_or(0)
     }
 
-    /// Measures the memory used by old node values that only unsent replies still refer to. Does nothing if unsent
-    /// replies share little data with the tree, or if the last measurement was very recent.
+    /// Measures the memory used by node values that are gone from the tree, but are kept alive by unsent replies. The
+    /// measurement is skipped if unsent replies hold little node data, or if the last measurement was very recent.
     pub(super) async fn measure(&mut self, shared: &Shared) {
         let limits = &shared.limits;
         if !limits.shares_much() {
@@ -69,9 +70,9 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Lowers the recorded memory use of connections that have sent their replies or closed since the last measurement.
-    /// Otherwise, the server would still seem short of memory, and would keep closing connections until the next
-    /// measurement.
+    /// Subtracts the memory that was freed since the last measurement, because replies were sent or connections were
+    /// closed. Otherwise, the server would still seem short of memory, and would keep closing connections until the
+    /// next measurement.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();
         self.by_conn.retain(|id, bytes| {
@@ -113,7 +114,8 @@ impl Replaced {
     }
 }
 
-/// Returns the address of a value's shared bytes, for use as an id.
+/// Returns the memory address of a node value's data. Clones of a value share that data, so the address identifies the
+/// value.
 fn address(value: &Value) -> usize {
     value.as_bytes().as_ptr().addr()
 }

@@ -146,8 +146,8 @@ impl Word {
 
 /// Maximum chunk size for copying a reply to the connection's outbox.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long the server waits for a client that is not reading its reply. Connections without a session are also closed
-/// after `nio.sessionlessCnxnTimeout`.
+/// How long the server waits for a client to read more of its reply before closing the connection. The connection may
+/// be closed earlier: it has no session, so `nio.sessionlessCnxnTimeout` applies as well.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers a four-letter word. The caller must flush the outbox afterwards.
@@ -200,8 +200,8 @@ fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Optio
     is_refused.then(|| "This ZooKeeper instance is not currently serving requests\n".into())
 }
 
-/// Returns the reply to a four-letter word that arrives while the server is still loading its data, or `None` if there
-/// is no reply.
+/// Answers a four-letter word while the server is still loading its data. Only `ruok`, `isro` and `envi` work at this
+/// stage. Any other word gets a refusal message, or no answer at all (`None`).
 pub(crate) fn answer_while_loading(word: Word, allowed: &FourLetterWords) -> Option<String> {
     refusal(word, allowed, false).or_else(|| match word {
         Word::Ruok => Some("imok".into()),
@@ -293,8 +293,8 @@ pub(crate) async fn wait_for_turn(turns: &Arc<Semaphore>) -> Option<OwnedSemapho
     turns.clone().acquire_owned().await.ok()
 }
 
-/// Runs `gather` on another thread. Holds the permit `turn` until `gather` returns, even if the client disconnects
-/// first, so that the next slow command cannot start early.
+/// Runs a slow command on another thread. The semaphore permit is held until the command finishes, even if the client
+/// disconnects first. This keeps the next slow command from starting early.
 pub(crate) async fn on_another_thread<T: Send + 'static>(
     turn: OwnedSemaphorePermit,
     shared: &Arc<Shared>,

@@ -1,4 +1,5 @@
-//! An attack with clients that send one byte at a time, or announce long frames.
+//! An attack by slow clients. They send one byte at a time, or send the length prefix of a large frame and never finish
+//! the frame.
 
 use std::time::Duration;
 

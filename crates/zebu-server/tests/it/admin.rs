@@ -224,7 +224,7 @@ fn commands_have_javas_fields() {
     assert_eq!(page.body().lines().count(), 2 * 29, "{}", page.body());
 }
 
-/// Returns a client with an ephemeral node and watches on two nodes.
+/// Returns a client that owns one ephemeral node and has set two watches.
 fn client_with_nodes(running: &Running) -> Client {
     let mut client = Client::new(running.address, 30_000);
     client.create("/a", b"1", 0);
@@ -314,7 +314,7 @@ fn callers_with_a_password_may_use_any_name_of_the_server() {
         assert_eq!(answer.status, status, "{credentials}");
     }
     // A web page could make a visitor's browser send this request, so the source address proves nothing. The server
-    // does not even check the ACL.
+    // therefore rejects the request outright, whatever the ACL allows.
     let answer = send_to("zk.example.org", address, line, "authorization: ip\r\n", b"");
     assert!(answer.json()["error"].to_string().contains("web page"));
 }

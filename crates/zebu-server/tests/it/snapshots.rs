@@ -69,8 +69,8 @@ impl Drop for End<'_> {
     }
 }
 
-/// Lets all clients write until `enough` returns `true`. Then checks that all acknowledged writes are still there after
-/// a restart.
+/// Runs concurrent writers until the data directory satisfies the predicate `enough`. Then restarts the server, and
+/// checks that no acknowledged write was lost.
 fn check(running: Running, enough: impl Fn(&Path) -> bool) {
     let end = AtomicBool::new(false);
     let last: Vec<u64> = thread::scope(|threads| {

@@ -27,13 +27,15 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes that were still unanswered when their client reconnected. Each write is identified by its unique payload.
-    /// The map gives the zxid in the client's first reply after reconnecting, and the epoch of the server that replied.
+    /// Used to check that clients see their own earlier writes after reconnecting. There is one entry for each write
+    /// that was unanswered at a reconnect, keyed by the write's unique payload. The value is the zxid in the first
+    /// reply on the new connection, and the replying server's epoch.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions that a leader has decided to close, each with that leader's epoch. A session is recorded here if the
-    /// leader receives a request for it, because the leader may refuse that request before proposing the close.
+    /// Sessions that a leader has decided to close, each with that leader's epoch. The leader may reject a client's
+    /// request as expired even before it proposes the close. An entry is added when such a request arrives, so that the
+    /// checker accepts the rejection.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -106,21 +108,20 @@ impl Checker {
         }
     }
 
-    /// Checks that an epoch has only one leader (I1), and that the leader's history begins with all committed
-    /// transactions (I3). From now on, the leader's whole history is committed.
+    /// Checks a newly established leader. Its epoch must have no other leader (invariant I1), and its history must
+    /// begin with all committed transactions (invariant I3). The rest of its history then counts as committed too.
     ///
-    /// The history may also include the previous leader's uncommitted proposals, oldest first and without gaps. It must
-    /// not include uncommitted proposals from any older leader. The previous leader took over without them, so they are
-    /// lost for good.
+    /// That remainder must be a prefix of the previous leader's uncommitted proposals. Uncommitted proposals from older
+    /// leaders are not allowed. The previous leader took over without them, so they are lost for good.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // A paused leader may learn that a quorum accepted its history only after that quorum has switched to a newer
-        // leader. No server will follow the old leader any more. Its history may therefore lack committed transactions,
-        // but only ones from later epochs.
+        // A leader can be paused just before it learns that a quorum has accepted its history. By the time it resumes,
+        // the quorum may follow a newer leader. No server will follow the old leader again, so it need not have the
+        // transactions that were committed in later epochs.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -231,7 +232,7 @@ impl Checker {
         }
     }
 
-    /// Returns the session that this transaction expired, if any.
+    /// If this transaction closes a session because of a timeout, returns that session.
     pub(crate) fn expired_by(&self, zxid: Zxid) -> Option<SessionId> {
         let record = self.reference.record(zxid)?;
         (record.op == OpCode::CloseSession && record.cxid == Xid(0)).then_some(record.session)
@@ -277,15 +278,16 @@ impl Checker {
         }
     }
 
-    /// Records the first state that a client saw after reconnecting with a write still unanswered. `data` is the
-    /// payload of that write. `zxid` comes from the first reply on the new connection, and `epoch` is the replying
-    /// server's epoch.
+    /// Records the first reply that a client gets after reconnecting, if one of its earlier writes was never answered.
+    /// `data` is the payload of that write. `zxid` is the zxid in the reply, and `epoch` is the replying server's
+    /// epoch.
     pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks that a client's reads reflect all writes that it sent before them (I14). One exception: a server may show
-    /// stale state if it has not yet learned of a leader in a newer epoch.
+    /// Checks invariant I14: a client's reads reflect all the writes that it sent earlier. A write is exempt if it was
+    /// committed in a later epoch than that of the server that answered the read. That server had not yet learned of
+    /// the new leader.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();
         let mut records = self.reference.records();
@@ -357,7 +359,8 @@ impl Checker {
         }
     }
 
-    /// Checks that a server was right to let a client create or resume a session.
+    /// Checks a session that a server has just granted to a client. For example, a new session must have an unused id,
+    /// and a resumed session must not have been closed.
     pub(crate) fn session_given(&mut self, given: &Given) -> Verdict {
         self.reference.sessions.given(given)
     }
@@ -367,13 +370,12 @@ impl Checker {
         self.ending.insert((epoch, session));
     }
 
-    /// Checks that a server is right to refuse a session as expired: either the session is closed, or the leader of
-    /// this epoch has decided to close it.
+    /// Checks a server's claim that a session has expired. The claim is valid if the session is closed, or if the
+    /// leader of `epoch` has decided to close it.
     ///
-    /// As in Java ZooKeeper (`SessionTrackerImpl.setSessionClosing`), deciding to close the session is enough, because
-    /// any new request would be ordered after the closing transaction. The leader may refuse the session and then fail
-    /// before proposing that transaction, or the proposal may be lost. Either way, the session lives on without its
-    /// client until it expires. A decision by another epoch's leader does not justify a refusal.
+    /// The decision alone is enough, because any new request would be ordered after the close. The close may never be
+    /// committed, for example if the leader fails first. The session then stays open, without a client, until it times
+    /// out. A decision by another epoch's leader does not count. Source: `SessionTrackerImpl.setSessionClosing`.
     pub(crate) fn session_refused(&self, session: SessionId, epoch: Epoch) -> Verdict {
         let mut of_epoch = self.proposed.range(Zxid::epoch_start(epoch)..);
         let is_decided = self.ending.contains(&(epoch, session)) || of_epoch.any(|(_, (txn, _))| closes(txn, session));

@@ -146,8 +146,8 @@ impl Sessions {
             return Err(format!("it is given session {session}, which nobody has made"));
         }
         match self.closed.get(&session) {
-            // A leader may not yet know that it has been replaced, so it is allowed to resume sessions that were closed
-            // under the next leader.
+            // Resuming a closed session is a violation, unless the session was closed in a later epoch than the
+            // server's. In that case, the server may not know yet that there is a new leader.
             Some((at, zxid)) if *at < given.since && given.epoch.is_none_or(|epoch| epoch >= zxid.epoch()) => {
                 Err(format!(
                     "it goes on with session {session} that ended at {at} ms, before it came at {} ms (I8)",

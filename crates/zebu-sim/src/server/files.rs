@@ -1,4 +1,5 @@
-//! Reads and writes trees and histories on simulated disks, and converts trees that are sent between servers.
+//! Saves and loads a server's data on a simulated disk. Also serializes and deserializes the trees that servers send to
+//! each other.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -93,8 +93,8 @@ pub(crate) struct Machine {
     pub(crate) conditions: Conditions,
     /// Time spent so far in the current call into the server's protocol code, in virtual milliseconds.
     pub(crate) busy_ms: u64,
-    /// Queued actions that affect other servers, clients or the invariant checker. Each action has a time offset: the
-    /// virtual milliseconds since the start of the current call into the protocol code.
+    /// Queued actions that affect other servers, clients or the invariant checker. Each action is paired with the value
+    /// of `busy_ms` at which it happens.
     pub(crate) steps: Vec<(u64, Step)>,
     /// Messages to other servers that have not been passed to the sockets yet.
     unsent: Vec<Step>,
@@ -232,8 +232,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Randomly decides whether to schedule a power failure while this server saves the tree or transactions that it
-    /// receives during synchronization.
+    /// Sometimes schedules a power failure for one of the next few disk operations. Called when the server is about to
+    /// save data from the leader during synchronization.
     fn interrupt(&mut self) {
         if self.is_interrupted && !self.conditions.is_healed && self.random.once_in(2) {
             let operation = self.disk.operations() + self.random.below(12);
@@ -480,8 +480,9 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // An epoch below the accepted one means that the server has logged only part of the leader's transactions.
-        // Sometimes schedule a power failure at this point, to test recovery from that unusual on-disk state.
+        // A learner advances `currentEpoch` in steps as it logs the leader's transactions. If `epoch` is still below
+        // `acceptedEpoch`, the learner is only partway through. Sometimes schedule a power failure here, to test
+        // recovery from that unusual on-disk state.
         if epoch < self.accepted {
             self.interrupt();
         }

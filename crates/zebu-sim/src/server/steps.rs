@@ -84,7 +84,7 @@ pub(crate) enum Step {
         config: ConfigVersion,
         is_leader: bool,
     },
-    /// A leader has told a learner that the leader's history is committed.
+    /// A leader has announced to a learner that its history up to `last` is committed.
     HistoryAgreed {
         epoch: Epoch,
         last: Zxid,

@@ -488,9 +488,9 @@ impl World {
                     return Err(self.violation(format!("a request of client {number} is never answered (I9)")));
                 }
                 let heard_at = client.heard_at.max(client.silent_until);
-                // The client drops a connection that has been silent for too long, but only until the ensemble has
-                // recovered from the faults. After that, a missing reply is a server bug, and reconnecting would keep
-                // the check above from detecting it.
+                // While the ensemble is still affected by faults, the client drops a connection that has been silent
+                // for too long. Once the ensemble has recovered, the client keeps waiting instead. A missing reply is
+                // then a server bug, and reconnecting would hide it.
                 if oldest.is_some() && now > heard_at + timeout_ms * 2 / 3 && steady_since.is_none() {
                     self.hang_up(number);
                 } else if now > client.sent_at + timeout_ms / 3 {
@@ -633,8 +633,9 @@ impl World {
         client.forget_session();
         self.report.expirations += 1;
         self.hang_up(number);
-        // Check the refusal only if the server is in the newest epoch. An old leader may not have noticed yet that it
-        // was replaced, and does not know the sessions created since then.
+        // The server claims that the session has expired. Verify the claim only if the server is in the newest epoch.
+        // An old leader may not have noticed yet that it was replaced, and does not know the sessions created since
+        // then.
         let newest = self.checker.newest_epoch();
         match epoch.filter(|epoch| Some(*epoch) >= newest && !self.plan.knows_local_sessions()) {
             Some(epoch) => self.checker.session_refused(session, epoch),

@@ -1,10 +1,12 @@
 //! Servers that switch between zebu and Java ZooKeeper when they restart.
 //!
-//! The simulated Java server votes, learns and leads like zebu, and differs only in how it uses files. Java neither
-//! reads nor changes files whose names begin with `zebu`, so the simulator hides them while the Java server runs. The
-//! Java server writes a leader's tree next to its existing log (`Machine::install`), and truncates its log after the
-//! first record at or beyond the requested zxid (`Machine::cut`). At every start, the simulator checks that a Java
-//! server would load the same state from the remaining files (I12).
+//! The simulated Java server runs zebu's protocol code, and differs only in how it uses files. Java ignores files whose
+//! names begin with `zebu`, so the simulator hides them while the Java server runs. Java keeps its old log when it
+//! saves a tree from the leader (`Machine::install`). When Java truncates its log to a zxid that the log lacks, it
+//! keeps one record too many (`Machine::cut`).
+//!
+//! At every start, the simulator checks invariant I12: a Java server would load the same state without zebu's own
+//! files.
 
 use std::path::{Path, PathBuf};
 
@@ -45,15 +47,16 @@ pub(super) struct Private {
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // In zebu, a completely saved tree supersedes any partly saved one. A Java server does not know about zebu's
-        // partly saved tree, and leaves it in place.
+        // When zebu finishes saving a tree, it drops any earlier tree whose saving was interrupted. A Java server knows
+        // nothing about that earlier tree, so it does not drop it.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
 
 impl World {
-    /// Chooses whether zebu or the simulated Java server starts next, and prepares the files for it. In either case,
-    /// returns the state that a Java server would load from the disk, for `check_meaning` to compare.
+    /// Chooses whether a server restarts as zebu or as simulated Java ZooKeeper, and prepares its files accordingly.
+    /// Always returns the state that Java would load from the disk. `check_meaning` later compares this with the state
+    /// that the server actually loaded.
     pub(super) fn choose_implementation(&mut self, index: usize) -> Result<Standing, Refusal> {
         let wants_java = self.plan.is_mixed && self.random.once_in(3);
         let server = &mut self.servers[index];
@@ -76,9 +79,9 @@ impl World {
                 private.is_left_by_java = true;
                 let logs = java::files(disk, "log").into_iter();
                 private.torn.extend(logs.filter_map(|(_, path)| cut_log(disk, path)));
-                // From now on, a power failure may cut off the end of the log, but must not leave gaps in it. Java
-                // ZooKeeper does not record how much of its log was synced, so a gap near the end would look like
-                // corruption.
+                // Use a milder kind of power failure while the Java server runs: the end of the log may be lost, but no
+                // gaps appear. Java ZooKeeper does not record how much of its log was synced, so a gap near the end
+                // would look like corruption.
                 disk.set_tear(Tear::Prefix);
                 let epoch = standing.current.to_string().into_bytes();
                 disk.damage(&Path::new(java::DIR).join("currentEpoch"), |bytes| *bytes = epoch);
@@ -118,9 +121,8 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // Switch back to the harsher model of power failures, in which any unsynced sector may be lost. While a
-            // Java server runs, only the end of a file can be lost. The switch is safe now, because zebu's recovery has
-            // synced the log.
+            // The server is running zebu, so let power failures lose any unsynced sector. (For a Java server, they lose
+            // only the end of a file.) This is safe to enable now, because zebu's recovery has synced the log.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -158,8 +160,8 @@ impl World {
         }
     }
 
-    /// Deletes a server's newest log file, as an operator might do by mistake, and crashes the server. Does nothing if
-    /// the server's data could not be restored from the other servers.
+    /// Deletes a server's newest log file, as an operator might do by mistake, and crashes the server. Does nothing
+    /// unless the other servers would be able to restore the lost data.
     pub(super) fn lose_log(&mut self, index: usize) {
         let server = &self.servers[index];
         let Some((first, path)) = java::files(&server.disk, "log").pop() else {
@@ -236,15 +238,16 @@ fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     }
 }
 
-/// Returns whether zebu's marker file is up to date and names `name` as the newest log file. If so, that log file must
-/// exist.
+/// Returns whether the file `zebu.expected-log` is up to date and requires the log file `name` to exist. `note` is the
+/// contents of `zebu.expected-log`.
 fn is_current(disk: &SimDisk, note: &str, name: &str) -> bool {
     let accepted = disk.contents(&Path::new(java::DIR).join("acceptedEpoch"));
     let accepted = String::from_utf8(accepted.unwrap_or_default()).unwrap_or_default();
     note == format!("{name}\nacceptedEpoch={accepted}\n")
 }
 
-/// Returns the names of a server's files, each with its contents or, for longer files, its length.
+/// Lists a server's files for the trace. Shows the contents of text files under 64 bytes, and the size of all other
+/// files.
 fn listing(disk: &SimDisk) -> String {
     let dir = Path::new(java::DIR);
     let mut text = String::new();
@@ -263,8 +266,9 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // The files in this list are hidden while the simulated Java server runs. Exclude the `zebu.refilling` marker: that
-    // server runs zebu's code to recover lost data from the leader, and the code needs the marker.
+    // These files are hidden while the simulated Java server runs, but `zebu.refilling` must stay visible. The
+    // simulator implements the Java server with zebu's protocol code, which needs that marker file to recover lost data
+    // from the leader.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

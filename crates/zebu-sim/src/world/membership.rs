@@ -169,10 +169,10 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a new leader uses the newest configuration (invariant I10). Configurations from later epochs are
-    /// exempt. A leader's process can be paused just before it finishes synchronizing with a quorum, and another leader
-    /// can change the configuration in the meantime. This is harmless, because the paused leader can no longer commit
-    /// anything.
+    /// Checks that a new leader uses the newest configuration (invariant I10). The check is skipped if that
+    /// configuration was created in a later epoch than the leader's own. This can happen if the leader is paused just
+    /// before it finishes synchronizing with a quorum, and another leader takes over. It is harmless, because the
+    /// paused leader can no longer commit anything.
     pub(super) fn check_members(&self, sid: Sid, epoch: Epoch, own: ConfigVersion) -> Outcome<()> {
         let is_later = Zxid(self.config.version.0).epoch() > epoch;
         if self.is_dynamic() && own < self.config.version && !is_later {

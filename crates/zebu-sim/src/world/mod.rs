@@ -80,7 +80,7 @@ struct Server {
     clock_ahead: u64,
     /// Additional wall clock offset. Negative if the wall clock was set back.
     wall_ahead: i64,
-    /// Whether the server has ever had complete data, and so been allowed to vote.
+    /// Whether the server has had complete data at some point. A server needs complete data to vote.
     was_trusted: bool,
     /// Whether the server was removed permanently.
     is_gone: bool,
@@ -201,7 +201,8 @@ pub(crate) struct World {
     clients: Vec<Client>,
     /// Client connections.
     lines: BTreeMap<ConnId, Line>,
-    /// All process starts so far, as pairs of server index and wall-clock time on that server.
+    /// The server index and wall-clock time of every startup so far. Used to ensure that no server starts twice with
+    /// the same timestamp, which would make it reuse session ids.
     started_at: BTreeSet<(usize, i64)>,
     /// The last xid used for a simulated operator's request. Such requests have no client connection.
     operator_xid: i32,
@@ -216,8 +217,8 @@ pub(crate) struct World {
     is_healed: bool,
     /// Whether clients are still sending requests.
     has_clients: bool,
-    /// Whether leaders tell learners to truncate their logs back to the first zxid of an epoch. Java leaders sometimes
-    /// do this.
+    /// Whether to imitate a quirk of Java leaders, which learners must cope with. When such a leader orders a log
+    /// truncation, it may give the first zxid of an epoch as the target, even if the learner's log lacks that zxid.
     cuts_at_epoch_starts: bool,
     /// Whether followers acknowledge each transaction individually during synchronization, before they acknowledge
     /// `NEWLEADER`. Some Java releases do this.

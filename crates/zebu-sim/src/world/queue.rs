@@ -43,7 +43,8 @@ pub(super) struct Queue<E> {
     lanes: [VecDeque<Key>; u64::BITS as usize],
     /// Bit `n` is set if lane `n` is not empty.
     occupied: u64,
-    /// The latest time of any event removed so far. No event in `lanes` is due before this time.
+    /// Start of the time window that the per-millisecond queues cover. Advances to an event's due time when the event
+    /// is removed, and never moves back.
     earliest: u64,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<E>>,
@@ -102,8 +103,8 @@ impl<E> Queue<E> {
         Some((time, self.slots[slot].as_ref()?))
     }
 
-    /// Returns the smallest key and the index of the FIFO queue in `lanes` that holds it. The index is `None` if the
-    /// key is in the heap.
+    /// Finds the event that is due first. Returns its sort key and where the key is stored: `Some` index into `lanes`,
+    /// or `None` for `heap`.
     #[inline]
     fn first_key(&self) -> Option<(Key, Option<usize>)> {
         let start = (self.earliest % LANES) as u32;

@@ -295,7 +295,7 @@ impl Members {
         self.other_than(self.leader())
     }
 
-    /// Returns the first running member, excluding the member whose number is passed in `not`.
+    /// Returns the number of the first running member other than the given one.
     pub(crate) fn other_than(&self, not: usize) -> usize {
         let mut others = self.all().filter(|number| *number != not);
         others.find(|number| self.members[number - 1].server.is_some()).unwrap()

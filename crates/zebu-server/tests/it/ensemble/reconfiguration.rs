@@ -398,7 +398,8 @@ fn an_observer_without_a_log_saves_its_tree_before_it_votes() {
 #[test]
 fn an_observer_without_a_log_that_was_made_a_voter_offline_does_not_lead_with_unsaved_data() {
     let mut members = with_an_observer_that_writes_no_log();
-    // While the observer was disconnected, the other members made it a voter and restarted.
+    // Make the observer a voter without its knowledge: stop the other three members, edit their configurations, and
+    // restart two of them.
     for number in 1..=3 {
         members.stop(number);
         make_observers_vote(members.path(number));

@@ -71,7 +71,7 @@ fn an_observer_can_be_configured_to_write_no_log() {
     by_observer.create("/by-observer", b"", 0);
     assert_eq!(exists(&mut by_observer, "/a0"), code::OK);
     assert!(has_log(&members, leader), "only observers omit the log");
-    // When the leader stops, the observer keeps its tree and continues under the next leader.
+    // Force a new election. The observer must still have its data afterwards, and must serve clients again.
     members.stop(leader);
     members.leader();
     let mut survivor = until_shown(&members, OBSERVER, "/by-observer");
