@@ -176,8 +176,8 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
         None => false,
     };
-    // A wildcard name may satisfy a constraint only in part. For example, `*.example.com` covers the constraint
-    // `a.example.com`, but also hosts outside it, such as `b.example.com`. Return `None` (undecidable) in this case.
+    // Return `None` (undecidable) if a wildcard name matches hosts both inside and outside the domain. For example,
+    // `*.example.com` matches `a.example.com` and `b.example.com`, but the domain may be just `a.example.com`.
     let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }

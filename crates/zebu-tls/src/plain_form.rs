@@ -52,11 +52,12 @@ pub(crate) enum Flaw {
     UnknownIssuer,
 }
 
-/// Rechecks a certificate that the TLS library rejected. Accepts the certificate if a trusted CA issued it, directly or
-/// through intermediates sent by the peer. By default, only three kinds of certificate are eligible: X.509 version 1
-/// certificates, CA certificates, and certificates that allow any purpose. If `is_ordinary` is true, ordinary client
-/// and server certificates are eligible too. Pass true if the TLS library objected to an extension that this module can
-/// check.
+/// Rechecks a certificate that the TLS library rejected. Accepts it if a trusted CA issued it, directly or through
+/// intermediates sent by the peer.
+///
+/// If `is_ordinary` is false, only unusual certificates can pass: X.509 version 1 certificates, CA certificates, and
+/// certificates with `anyExtendedKeyUsage`. If it is true, ordinary client and server certificates can pass too. Set it
+/// when the library's error concerns an extension that this module can check.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -109,8 +110,8 @@ pub(crate) fn check(
     Err(Flaw::UnknownIssuer)
 }
 
-/// A certificate chain as a linked list. Each certificate issued the next one in the list. The last certificate is the
-/// peer's.
+/// A certificate chain, stored as a linked list that ends with the peer's certificate. Each certificate is the issuer
+/// of the next one.
 struct Chain<'a> {
     certificate: X509Certificate<'a>,
     below: Option<Rc<Self>>,
@@ -134,7 +135,7 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // Counts down with each certificate in the chain. At zero, a certificate policy becomes mandatory.
+    // `free` is the number of further certificates that the chain may have before a policy becomes mandatory.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -172,9 +173,12 @@ fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }
 
-/// Returns whether the peer may use this certificate in a TLS handshake as `role` (client or server). X.509 version 1
-/// certificates have no usage restrictions, so they always pass. Later versions must allow both signing and `role`. If
-/// `is_ordinary` is false, they must also be CA certificates or allow any purpose.
+/// Returns whether the peer may use this certificate as a TLS client or server, according to `role`. An X.509 version 1
+/// certificate always passes, because it has no usage restrictions. Any other certificate must permit signing and the
+/// given role.
+///
+/// Set `is_ordinary` to accept ordinary client and server certificates. Without it, a certificate of a later version
+/// passes only if it is a CA certificate or has `anyExtendedKeyUsage`.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;

@@ -125,8 +125,8 @@ impl Trust {
         match (unusual, self.revocation.is_some() || self.responders.is_some()) {
             (Ok(()), false) => Ok(()),
             (Ok(()), true) if !is_about_revocation(&cause) => Err(refused(Untrusted::Unchecked)),
-            // The TLS library rejected the certificate only for being a CA or version 1 certificate, and checked
-            // nothing else. Our own check found the real problem, so report that instead.
+            // Report the flaw that our own check found. The TLS library's error is misleading here: the library gives
+            // up as soon as it sees that the peer's certificate is a CA certificate or uses X.509 version 1.
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }

@@ -1,7 +1,9 @@
 //! Measures the memory use and speed of the tree, without a server. By default, the tree has a million znodes with 100
 //! bytes of data each. They have names like `node-0000000123` and are spread over 1000 parents.
 //!
-//! `cargo run --release -p zebu-tree --example measure_tree [nodes [part of a label]]`
+//! `cargo run --release -p zebu-tree --example measure_tree [nodes [filter]]`
+//!
+//! `nodes` sets the number of znodes. With `filter`, only the timings whose label contains that text are run.
 //!
 //! Prints the bytes requested from the allocator, and the resident set size reported by the kernel, which includes
 //! allocator overhead. Timings are CPU time (Linux): the best of many short single-threaded rounds.

@@ -114,8 +114,9 @@ impl Tree {
         if let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
-                // Java ZooKeeper before 3.4 did not log the parent's `cversion`, so its transactions have −1 here. In
-                // that case, the parent needs no update: its `cversion` already counts this node.
+                // A `parent_cversion` of −1 means that the transaction was logged by Java ZooKeeper before 3.4. Leave
+                // the parent unchanged in that case, because the existing node has already been counted in its
+                // `cversion`.
                 if create.parent_cversion != -1 {
                     raise(parent, header.zxid, create.parent_cversion);
                 }
@@ -139,13 +140,13 @@ impl Tree {
     /// Handles a create transaction for a path that already exists, by resetting the node as if it had just been
     /// created.
     ///
-    /// The leader prepares a create only if the path does not exist. If it does exist, the create is being replayed
-    /// onto a later state of the tree. The existing node was created by this transaction or a later one, and the rest
-    /// of the replay will update or recreate it. Its children are kept, because they are newer too.
+    /// This happens only when the log is replayed onto a newer state of the tree, because the leader never prepares a
+    /// create for an existing path. The node comes from this transaction or a later one, so the rest of the replay will
+    /// bring it up to date. Its children are newer too, and are kept.
     ///
-    /// Java ZooKeeper resets only the ACL, but the owner matters too. For example, session A creates an ephemeral node
-    /// and closes, and session B then recreates the node. A's close-session transaction need not list A's nodes.
-    /// Replaying it then deletes the node only if the replayed create has made A the owner again.
+    /// Java ZooKeeper resets only the ACL, but the owner must be reset too. Suppose that session A created an ephemeral
+    /// node, A was closed, and session B then recreated the node. Replaying A's close must delete the node. That
+    /// transaction may not list A's nodes, so the node is found only if A is its owner again.
     fn begin_again(&mut self, slot: Slot, create: &CreateTxn, stat: &StatPersisted) {
         let old_len = self.nodes.data(slot).len();
         self.replace_node(&create.path, slot, (&create.data).into(), &create.acl, stat);

@@ -4,15 +4,18 @@
 //! | part | bytes | present if |
 //! |---|---|---|
 //! | flags | 1 | |
-//! | children: first slot or table, count, digest prefix, pzxid, number created | 4, 4, 4, 8, 4 | the node has or had children |
+//! | children: location, count, checksum, pzxid, cversion | 4, 4, 4, 8, 4 | the node has or had children |
 //! | length of the name, name | 1 or more | |
 //! | lengths of czxid and ctime (4 bits each), czxid, ctime | 1, usually 5 or 6, usually 6 | |
-//! | mzxid and mtime (encoded like czxid and ctime), version, digest prefix | usually 17 or more | the data was set |
+//! | mzxid and mtime (encoded like czxid and ctime), version, checksum | usually 17 or more | the data was set |
 //! | aversion | 1 to 5 | the ACL was set |
 //! | owner | 8 | the node is ephemeral, a container, or has a time to live |
 //! | id of the ACL | 1 to 5 | the ACL is not the open one |
 //! | data: length, bytes | 1 or more | the data is short |
-//! | data: index of the value, digest prefix | 4, 4 | the data is long |
+//! | data: index in a separate table, checksum | 4, 4 | the data is long |
+//!
+//! The location of the children is the slot of the first child, or the index of a hash table of children. The checksum
+//! is the CRC-32 of the node's path and data, cached to speed up digest updates.
 //!
 //! The child fields come first and are fixed-width, because a path lookup reads them from every node along the path.
 
@@ -38,15 +41,15 @@ pub(crate) enum Stored<'a> {
     Null,
     /// Short data, stored inline.
     Short(&'a [u8]),
-    /// Long data, which is stored outside the node. `value` is its index in the table of long values. `prefix` is the
-    /// CRC-32 of the node's path and data, cached because it is slow to compute.
+    /// Data that is too large to store inline. `value` is the index of the data in a separate table. `prefix` caches
+    /// the CRC-32 of the node's path and data, which is slow to compute for large data.
     Long {
         value: u32,
         prefix: u32,
     },
 }
 
-/// Everything about a node except its position in the tree.
+/// The contents of a node: its name, metadata, ACL, data and a reference to its children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Body<'a> {
     pub(crate) name: &'a [u8],

@@ -71,7 +71,8 @@ impl Heap {
     /// Stores bytes in a new block.
     ///
     /// # Panics
-    /// If all page numbers are in use, which happens at 32 GiB of pages.
+    /// If the heap would grow beyond 32 GiB, the most that block ids can address. Blocks that are large enough to be
+    /// allocated separately do not count towards this limit.
     pub(crate) fn insert(&mut self, bytes: &[u8]) -> Block {
         let Some(class) = class(bytes.len()) else {
             return self.insert_large(bytes);

@@ -13,7 +13,8 @@ use zebu_proto::{Owner, OwnerRules, SessionId};
 
 use crate::Tree;
 
-/// Bits 40 to 63 of a TTL node's owner field in the 3.5.3 format. In the current format, they are `0xff0000`.
+/// The marker that identifies a TTL node in the format of ZooKeeper 3.5.3. It occupies the top 24 bits of the node's
+/// owner field. The current format uses the marker `0xff0000` instead.
 const FORMAT_353: u64 = 0x80_0000;
 
 impl Tree {
@@ -38,7 +39,8 @@ impl Tree {
         (ttl_ms > 0).then_some(ttl_ms)
     }
 
-    /// Returns the number of TTL nodes that look ephemeral under this server's settings.
+    /// Returns the number of TTL nodes that this server mistakes for ephemeral nodes. That happens when
+    /// `extendedTypesEnabled` or `emulate353TTLNodes` is turned off after the nodes were created.
     #[must_use]
     pub fn hidden_ttl_nodes(&self) -> usize {
         let owners = self

@@ -1,13 +1,15 @@
 //! Reads long child lists incrementally while the tree changes.
 //!
-//! Reading two million names at once would block writers for too long, so they are read in batches, and the caller
-//! releases the tree lock between batches. Every node occupies a numbered slot in the tree's storage. The names are
-//! collected in pages, one per range of adjacent slots. The tree counts node insertions and removals for each group of
-//! 1024 slots, and a page is reread if its count has changed. Once all pages are up to date at the same time, the list
-//! is a consistent view of the tree at that moment.
+//! Reading two million names at once would block writers for too long. The names are therefore read in batches, and the
+//! caller releases the tree lock between batches.
 //!
-//! Nodes in neighbouring slots were mostly created one after the other, so their blocks are also close together in
-//! memory. Reading in slot order is therefore several times faster than following the links between children.
+//! The tree stores its nodes in numbered slots, and counts the insertions and removals in each group of 1024 slots. The
+//! child list is divided into pages. Each page holds the names found in one or more adjacent groups, and is reread if
+//! the count of any of those groups changes. Once all pages are up to date at the same time, the list is a consistent
+//! view of the tree at that moment.
+//!
+//! Scanning the slots in order is several times faster than following the links between children. Nodes in neighbouring
+//! slots were mostly created one after the other, so they are also close together in memory.
 
 use alloc::vec::Vec;
 
@@ -17,13 +19,13 @@ use zebu_proto::jute::Write;
 use crate::node::{Nodes, ROOT, Slot};
 use crate::tree::NodeView;
 
-/// Target number of child names per page. A change forces a whole page to be reread, so pages should be small. Much
-/// smaller pages would be too numerous for a long child list.
+/// Target number of child names per page. Smaller pages are cheaper to reread after a change, but a long child list
+/// needs more of them.
 const PAGE_CHILDREN: usize = 2048;
-/// Limits how much node storage is scanned to fill one page of names. The unit is a group of 1024 node slots. The limit
-/// matters if a parent's children are spread thinly over a large tree.
+/// Maximum number of 1024-slot groups that one page of child names may cover. Without this limit, filling a single page
+/// could take a scan of the whole tree, because a node's children can be spread far apart.
 const PAGE_GROUPS_MAX: usize = 64;
-/// Cost of reading one name, as a multiple of the cost of examining one slot.
+/// Estimated cost of copying one child's name into the list. Checking whether a node is a child costs 1.
 const NAME_COST: usize = 8;
 
 /// A node's child list, read in batches. Holds the names read so far, and must always be used with the same tree.
@@ -32,27 +34,28 @@ pub struct Listing {
     /// Number of slot groups per page.
     page_groups: usize,
     pages: Vec<Page>,
-    /// Normal batch size: roughly how many node slots one call to [`Listing::update`] examines. The current batch size,
-    /// `portion`, grows beyond this while the child list changes faster than it can be read.
+    /// The initial batch size: roughly how many nodes one call to [`Listing::update`] scans. Batches grow beyond this
+    /// size if the child list changes faster than it can be read.
     portion_min: usize,
     portion: usize,
-    /// Counts page reads, to detect a child list that changes faster than it can be read. Reset when `update` finishes
-    /// the list or doubles the batch size.
+    /// Number of times an entry of `pages` has been filled or refreshed. A high count means that the children change
+    /// faster than they can be read. `update` then doubles the work it does per call. The count restarts at that point,
+    /// and also when the list is complete.
     read: usize,
 }
 
 #[derive(Default)]
 struct Page {
-    /// The tree's change count for this page's slots when the page was last read. If the current count differs, the
-    /// page is stale. `None` before the first read.
+    /// Detects whether this page is stale. The tree counts the insertions and removals in the slots that the page
+    /// covers, and this field holds that count as of the last read. `None` if the page has not been read yet.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,
 }
 
 impl Listing {
-    /// Creates an empty child list. `portion` is the batch size: each call to [`Listing::update`] examines about that
-    /// many node slots, at about 2 ns per slot.
+    /// Creates an empty child list. Each call to [`Listing::update`] will scan about `portion` nodes of the tree for
+    /// children, at about 2 ns per node.
     #[must_use]
     pub const fn new(portion: usize) -> Self {
         Self {
@@ -113,8 +116,8 @@ impl Listing {
     /// Appends the names, each preceded by its length.
     pub fn encode(&self, out: &mut impl Write) {
         for page in self.pages.iter().filter(|page| !page.names.is_empty()) {
-            // Count the names towards the reply's memory use. The tree does not own this buffer, and the reply keeps it
-            // alive even after the children have changed.
+            // Use `put_counted` so that the names are included in the reply's memory use. They are copies that the tree
+            // does not own, and the reply keeps them in memory even after the children have changed.
             out.put_counted(&page.names);
         }
     }

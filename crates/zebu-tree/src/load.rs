@@ -178,8 +178,8 @@ mod tests {
             (&["", "/a", "/a"], LoadError::Twice { path: "/a".into() }),
             (&["", "/a/b"], LoadError::NoParent { path: "/a/b".into() }),
             (&["", "a"], LoadError::NoParent { path: "a".into() }),
-            // Regression test: the invalid path `//a` was loaded as a child of the root, so its digest was computed
-            // from a path other than the one it ended up with.
+            // Regression test: the invalid path `//a` used to be loaded as `/a`, while the node's digest was still
+            // computed from `//a`.
             (&["", "//a"], LoadError::NoParent { path: "//a".into() }),
         ] {
             assert_eq!(load(paths).err(), Some(error), "{paths:?}");

@@ -75,7 +75,7 @@ impl Nodes {
     /// memory.
     pub(crate) fn count_below(&self, top: Slot) -> usize {
         const BITS: u32 = u64::BITS;
-        // A bitmap that marks `top` and the descendants found so far. Bit `i` represents the node in slot `top + i`.
+        // A bitmap of the nodes known to be in the subtree, initially only `top`. Bit `i` represents slot `top + i`.
         let mut family = alloc::vec![0_u64; (self.end() - top).div_ceil(BITS) as usize];
         family[0] = 1;
         let mut count = 0;
@@ -97,8 +97,8 @@ impl Nodes {
         self.slots.chunks.len()
     }
 
-    /// Returns how many times a node has been inserted or removed in part of the node storage. `groups` selects the
-    /// part: group 0 is slots 0 to 1023, group 1 is slots 1024 to 2047, and so on.
+    /// Returns the total number of insertions and removals so far in the given groups of node slots. Group 0 is slots 0
+    /// to 1023, group 1 is slots 1024 to 2047, and so on.
     pub(crate) fn changes(&self, groups: Range<usize>) -> u64 {
         let end = groups.end.min(self.groups());
         let changes = self.slots.changes.get(groups.start..end).unwrap_or_default();
@@ -273,9 +273,9 @@ impl Nodes {
         })
     }
 
-    /// Changes a node's properties other than its data. If `change` modifies the metadata or the children, it must also
-    /// set `prefix`, the CRC-32 of the node's path and data. The encoding of a modified node may include that CRC-32,
-    /// and encoding panics if it is missing.
+    /// Modifies a node by calling `change` on it. Cannot replace the node's data. If `change` modifies the metadata or
+    /// the children, it must also fill in `Body::prefix`, the cached checksum of the node's path and data. Otherwise,
+    /// storing the modified node can panic.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -287,8 +287,8 @@ impl Nodes {
         result
     }
 
-    /// Replaces a node's data and applies `change` to its other properties. `prefix` is the CRC-32 of the node's path
-    /// and its new data.
+    /// Replaces a node's data, and calls `change` to update its other properties. `prefix` must be the CRC-32 of the
+    /// node's path and new data, which is the first step in computing the node's digest.
     pub(crate) fn set_data<R>(
         &mut self,
         slot: Slot,
@@ -460,7 +460,7 @@ impl Slots {
         if link.parent == NONE { None } else { Some(link) }
     }
 
-    /// Returns the position of the node in `slot`, which must contain a node.
+    /// Returns the `Link` stored in `slot`, which connects the node to its parent and its next sibling.
     ///
     /// # Panics
     /// If the slot is free, which means the tree is corrupt.
@@ -478,16 +478,16 @@ impl Slots {
     }
 
     fn vacancy(&self, parent: Slot) -> Slot {
-        // A child must have a higher slot number than its parent. Reuse the lowest such free slot, or append a new slot
-        // if there is none. Lower free slots may stay unused, but the waste is bounded: the number of slots never
-        // exceeds the tree's peak node count times its depth.
+        // Pick the first free slot after the parent's slot, because a child must have a higher slot number than its
+        // parent. If there is none, append a new slot. Free slots before the parent may stay unused, but the waste is
+        // bounded: the number of slots never exceeds the tree's peak node count times its depth.
         match self.free.range(parent.saturating_add(1)..).next() {
             Some(&free) => free,
             None => self.end(),
         }
     }
 
-    /// Stores the position of a new node in a free slot, and returns the slot.
+    /// Allocates a slot for a new node, stores `link` in it, and returns the slot number.
     ///
     /// # Panics
     /// If all slot numbers are in use, which happens at 2^32 nodes.

@@ -48,7 +48,8 @@ pub struct Pending {
     records: HashTable<Record>,
     hash: FixedState,
     owner_rules: OwnerRules,
-    /// References to the entries of `records`, oldest first. Some entries may since have been replaced or removed.
+    /// A queue of lookup keys for `records`, oldest first. A key can be stale, because its record may have been
+    /// replaced or removed.
     order: VecDeque<Place>,
     /// For each session, the ephemeral nodes that prepared transactions create or change, oldest first. Each node is
     /// identified by the hash of its path. Sessions without such nodes have no entry.
@@ -139,7 +140,7 @@ struct Replaced {
     path: Arc<str>,
     /// Hash of the path.
     hash: u64,
-    /// The record's previous zxid and state. `None` if the record was added.
+    /// The zxid and node state that were pending for `path` before the change. `None` if nothing was pending for it.
     before: Option<(Zxid, Option<NodeState>)>,
 }
 
@@ -195,7 +196,8 @@ impl Pending {
         }
     }
 
-    /// Undoes the last prepared transaction and returns a replacement that refuses the same request with `error`.
+    /// Undoes the transaction that was just prepared, and returns an error transaction to use in its place. The request
+    /// then fails with `error`.
     pub fn refuse_last(&mut self, context: &RequestContext<'_>, error: ErrorCode) -> TxnRecord {
         self.rollback(0);
         self.digest = self.undo.digest;
@@ -233,7 +235,7 @@ impl Pending {
             && place.zxid <= zxid
         {
             self.order.pop_front();
-            // The hash table may also call this closure for records with a different hash, so compare the whole hash.
+            // Compare the full hash here, because the hash table matches candidates on only a few bits of it.
             let is_it = |record: &Record| record.hash == place.hash && record.zxid == place.zxid;
             if let Ok(entry) = self.records.find_entry(place.hash, is_it) {
                 entry.remove();
@@ -337,16 +339,15 @@ impl Pending {
         }
     }
 
-    /// Undoes the most recent changes, until only `mark` entries remain in `self.undo.replaced`. Leaves stale entries
-    /// in the `order` and `owned` queues. This is harmless, because those entries are only lookup keys, and the code
-    /// that uses them checks the record that it finds.
+    /// Undoes the most recent changes, until the undo log is `mark` entries long. The `order` and `owned` queues are
+    /// not cleaned up. Stale keys in them are harmless, because every lookup verifies its result.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
             let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
                 break;
             };
-            // The previous record may belong to a transaction that has since been applied. The tree then already has
-            // that state, so remove the record instead of restoring it.
+            // Restore the node's earlier pending state only if that state has not been applied to the tree yet.
+            // Otherwise, the tree is up to date and the node needs no pending record.
             let before = before.filter(|(zxid, _)| *zxid > self.applied);
             if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
                 match before {
@@ -488,8 +489,8 @@ impl Pending {
     fn delete(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str, version: i32) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
         let path = deletable(path)?;
-        // Refuse to delete a node whose deletion would crash Java servers. Such a node can exist only if a Java leader
-        // or an older version of zebu created it.
+        // Java servers crash when they delete a misplaced quota node, such as `/zookeeper/zookeeper_limits`, so refuse
+        // the request. Only a Java leader or an older version of zebu can have created such a node.
         check(!quota::is_fatal(path), ErrorCode::BadArguments)?;
         let (parent_path, _) = path::split(path).ok_or(ErrorCode::BadArguments)?;
         let parent = self.node(tree, parent_path).ok_or(ErrorCode::NoNode)?;

@@ -19,24 +19,27 @@ pub const STATS: &str = "zookeeper_stats";
 const BYTE_HARD_LIMIT: &str = "byteHardLimit";
 const COUNT_HARD_LIMIT: &str = "countHardLimit";
 
-/// Returns the path that a quota applies to, given the `parent` of its `zookeeper_limits` and `zookeeper_stats` nodes.
-/// The root is returned as an empty path. Returns `None` if such nodes have no effect under `parent`.
+/// Returns the path that a quota applies to. `parent` is the parent of the quota's `zookeeper_limits` and
+/// `zookeeper_stats` nodes. For example, `/zookeeper/quota/a/b` gives `/a/b`, and `/zookeeper/quota` gives an empty
+/// path for the root. Returns `None` if `parent` is outside `/zookeeper/quota`.
 ///
-/// Quota nodes under a path such as `/zookeeper/quotaX` have no effect. Java ZooKeeper checks only the prefix, and
-/// applies such a quota to `X`.
+/// Java ZooKeeper is less strict: it strips the prefix without checking for a slash. It therefore reads
+/// `/zookeeper/quotaX` as a quota on the path `X`, whereas this function returns `None`.
 pub(crate) fn limited_path(parent: &str) -> Option<&str> {
     let limited = parent.strip_prefix(QUOTA)?;
     (limited.is_empty() || limited.starts_with('/')).then_some(limited)
 }
 
-/// Returns whether a node with this path crashes Java servers. They crash when they apply the node's creation or
-/// deletion, or load a snapshot that contains the node, and again at each restart.
+/// Returns whether `path` names a misplaced `zookeeper_limits` node that would crash Java servers. A Java server
+/// crashes when it creates or deletes such a node, or loads it from a snapshot. It then crashes again at each restart.
 ///
-/// For every `zookeeper_limits` node whose path begins with `/zookeeper`, Java servers derive the path that the quota
-/// applies to by cutting 16 characters (the length of `/zookeeper/quota`) off the start of the parent's path. This
-/// fails if the parent's path is shorter than that. In release 3.5, it also fails if the remainder contains no slash.
-/// When loading a snapshot, Java servers ignore everything after the first path component that begins with
-/// `zookeeper_limits`.
+/// Java servers treat every `zookeeper_limits` node whose path begins with `/zookeeper` as a quota. They assume that
+/// the parent's path begins with `/zookeeper/quota`, and remove its first 16 characters. This fails if the parent's
+/// path is too short, as for `/zookeeper/zookeeper_limits`. Release 3.5 also fails if no slash is left, as for
+/// `/zookeeper/quota/zookeeper_limits`.
+///
+/// When Java servers load a snapshot, they first cut the path at the first component that begins with
+/// `zookeeper_limits`. So even a path such as `/zookeeper/quota/zookeeper_limits2/zookeeper_limits` is fatal.
 ///
 /// Source: `DataTree.createNode`, `deleteNode`, `traverseNode`, `Quotas.trimQuotaPath`, `PathTrie`.
 #[must_use]
@@ -55,9 +58,9 @@ pub fn is_fatal(path: &str) -> bool {
     !limited.any(|char| char == '/') || begins_with_limits()
 }
 
-/// Like [`readable`], but for a node that is being created: returns replacement data that all Java servers can parse,
-/// or `None` to store `data` unchanged. A new `zookeeper_stats` node needs no replacement, because applying the
-/// transaction overwrites its data with the current usage.
+/// Rewrites the data of a new `zookeeper_limits` node in a form that all Java servers can parse. Returns `None` if
+/// `data` can be stored unchanged. Unlike [`readable`], this function skips `zookeeper_stats` nodes, because the server
+/// overwrites their data with the current usage when it creates them.
 #[must_use]
 pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
     if path.ends_with(STATS) {
@@ -281,8 +284,8 @@ mod tests {
         while long.len() < TEXT_BYTES_MAX - 10 {
             long.push_str("k=1,");
         }
-        // The parser reads only the first `TEXT_BYTES_MAX` bytes, which cuts off the number after `bytes=`. The
-        // remaining digits must not be parsed as a smaller number.
+        // The parser reads only the first `TEXT_BYTES_MAX` bytes, and here that limit falls inside `1234567890`. The
+        // parser must ignore this number rather than take its leading digits as the value.
         check_text(&format!("{long}bytes=1234567890,count=4"), "count=3,bytes=-1");
         check_text(&"x".repeat(TEXT_BYTES_MAX + 1), "count=-1,bytes=-1");
     }

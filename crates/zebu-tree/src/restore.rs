@@ -35,7 +35,7 @@ const TXN_CHANGES_MAX: usize = 256;
 const TXN_BYTES_MAX: usize = 64 << 10;
 /// Log overhead per change in bytes, excluding path, data and ACL. Rounded up.
 const CHANGE_BYTES: usize = 100;
-/// Paths up to this length in bytes cannot be too deep, so their depth is not checked.
+/// Only paths longer than this many bytes are checked against the depth limit. Shorter paths cannot exceed it.
 const LONG_PATH: usize = 1000;
 /// Name of a temporary child, created and deleted only to raise its parent's child counter (`cversion`).
 const HELPER: &str = "zebu-child-counter";
@@ -52,8 +52,8 @@ const ACL: u8 = 1 << 2;
 const COUNTER: u8 = 1 << 3;
 /// The node is ephemeral or below an ephemeral node, so it is not restored.
 const LEFT_OUT: u8 = 1 << 4;
-/// The node is part of the quota definitions below [`QUOTA`]. These nodes are created first, so that the server can
-/// update each quota's usage as the other nodes are created. Otherwise, it would have to scan whole subtrees at once.
+/// Flag for the nodes below [`QUOTA`] that define quotas. They are restored first, so that the server can count each
+/// quota's usage node by node. A quota created last would force a scan of its whole subtree in one step.
 const LIMITS: u8 = 1 << 5;
 /// The node is a quota's `zookeeper_stats` node, or is below one. Nodes with this flag are created after all
 /// `zookeeper_limits` nodes.
@@ -63,8 +63,8 @@ const USAGE: u8 = 1 << 6;
 /// current tree is compared with the snapshot.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
-/// The order in which nodes are created, by flag: first quota definitions (`LIMITS`), then quota usage nodes (`USAGE`),
-/// then all other nodes.
+/// Nodes are created in three passes: quota definitions, then quota usage nodes, then all other nodes. Each entry is
+/// the flag that selects the nodes for one pass.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
 /// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
@@ -128,7 +128,7 @@ pub struct Restoration {
     /// Id of the placeholder ACL, which a snapshot node gets if its real ACL is missing from the snapshot. If such a
     /// node already exists in the current tree, the restore leaves its ACL unchanged.
     unknown_acl: Option<u32>,
-    /// The flags (`CREATE`, `DATA` and so on) that say how to restore each snapshot node. Indexed by slot.
+    /// For each snapshot node, the steps needed to restore it, as bit flags such as `CREATE` and `DATA`.
     plan: Vec<u8>,
     /// For each snapshot node, how many of its children still need to be created.
     missing: Vec<u32>,
@@ -143,8 +143,8 @@ pub struct Restoration {
     surplus: Vec<Slot>,
     /// First slot of the current tree that has not been compared yet.
     compared: Slot,
-    /// Where to resume creating and changing nodes: the current pass, as an index into [`ORDER`], and the slot of the
-    /// next snapshot node in that pass.
+    /// The position at which `next_changes` resumes. The first element is the current pass, as an index into [`ORDER`].
+    /// The second is the next snapshot node to visit.
     next: (usize, Slot),
     /// ACL changes. Each needs its own transaction, because Java servers do not accept them inside a multi.
     acls: VecDeque<Txn>,
@@ -301,9 +301,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // This node may be deleted only because an ancestor must be recreated. It will then be recreated too,
-                // and must keep its child counter. Its parent has no match, so look it up in the snapshot by path. An
-                // empty `counters` map means that no node is being recreated, so the lookup can be skipped.
+                // Recreating an ancestor also deletes and recreates its descendants, and they must keep their child
+                // counters. To see whether this node is one of them, look up its full path in the snapshot. Skip the
+                // lookup if `counters` is empty, because then no node is being recreated.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -348,8 +348,9 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a quota's `zookeeper_stats` node must be recreated. This is needed if the snapshot has limits
-    /// for the quota but the current tree does not, because usage is not tracked without limits.
+    /// Returns whether a quota's `zookeeper_stats` node must be recreated to recount the usage. The server tracks usage
+    /// only while a quota has limits. So if the restore adds limits to a quota that has none, the stored usage may be
+    /// out of date.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();
@@ -459,8 +460,8 @@ impl Restoration {
             let of_parent = self.counter(parent);
             let missing = &mut self.missing[parent as usize];
             *missing = missing.saturating_sub(1);
-            // Each create raises the parent's child counter (`cversion`) by at least 1, and the last create must bring
-            // it to its target value. So subtract the number of siblings still to be created from the target.
+            // Each create raises the parent's `cversion` by at least 1, so leave room for the siblings that are created
+            // later. For example, if `cversion` must end at 10 and two more siblings follow, this create sets it to 8.
             let later = i32::try_from(*missing).unwrap_or(i32::MAX);
             changes.push(Txn::Create(CreateTxn {
                 kind: match wanted.owner(slot) {
@@ -474,7 +475,7 @@ impl Restoration {
                 parent_cversion: of_parent.saturating_sub(later),
             }));
         }
-        // Clients and transactions refer to the root as `/`.
+        // The root's path is empty inside the tree, but transactions must spell it `/`.
         let own_path = if slot == ROOT { "/" } else { path };
         if needs_data {
             changes.push(Txn::SetData {
@@ -490,8 +491,8 @@ impl Restoration {
                 version: stat.aversion,
             });
         }
-        // The node's child counter (`cversion`) may need raising. Creating its missing children will do that. If no
-        // children are missing, create and delete a temporary child instead.
+        // Only the creation of a child can raise a node's child counter (`cversion`). If the counter is too low and the
+        // node has no children to restore, create a temporary child and delete it again.
         if needs_counter && self.missing[slot as usize] == 0 {
             let mut helper = format!("{path}/{HELPER}");
             while self.wanted.find(&helper).is_some() {
@@ -556,8 +557,8 @@ impl Tree {
     }
 }
 
-/// Returns whether a node is a quota's `zookeeper_stats` node, which the server maintains itself. `plan` holds the
-/// node's flags.
+/// Returns whether the node with the flags `plan` and the given `name` is a quota's `zookeeper_stats` node. The server
+/// maintains the data of these nodes itself.
 fn is_usage(plan: u8, name: &[u8]) -> bool {
     plan & USAGE != 0 && name == quota::STATS.as_bytes()
 }

@@ -166,7 +166,7 @@ impl Tree {
 
 impl Drop for Capture {
     fn drop(&mut self) {
-        // Release the lock before freeing the saved nodes, so that a concurrent write does not wait for that.
+        // Free the saved nodes outside the lock, to avoid blocking concurrent writes.
         let unread = self.unread.lock().take();
         drop(unread);
     }

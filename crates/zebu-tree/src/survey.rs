@@ -21,7 +21,7 @@ pub struct Survey {
     /// For each subtree, whether a single child contains more than half of its data. [`Survey::largest`] skips these
     /// subtrees.
     is_passage: Vec<bool>,
-    /// Steps left in the current pass over the tree. Each step examines one group of 1024 node slots.
+    /// How much of the tree the current pass has yet to scan, in groups of up to 1024 nodes.
     groups_left: usize,
     pass: Pass,
 }
@@ -45,7 +45,7 @@ pub struct Subtree {
 }
 
 impl Survey {
-    /// Begins a survey of `tree`. All later calls must pass the same tree.
+    /// Starts measuring the subtrees of `tree`. All later calls must pass the same tree.
     #[must_use]
     pub fn new(tree: &Tree) -> Self {
         let groups = tree.nodes.groups();

@@ -15,7 +15,7 @@ use crate::{Tree, digest};
 /// A difference between this tree and another server's tree after the same transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Divergence {
-    /// The transaction after which the trees differ.
+    /// The last transaction applied before the digests were compared.
     pub zxid: Zxid,
     /// The digest recorded in the transaction.
     pub expected: u64,
@@ -43,7 +43,8 @@ pub struct Replayed {
     pub divergences: u64,
     /// The first digest mismatch.
     pub first: Option<Divergence>,
-    /// Whether the tree may partly reflect transactions that are missing from the log.
+    /// Whether the log ended too early to make the tree consistent. A snapshot that was written during updates can
+    /// contain parts of later transactions, and the log must supply those transactions in full.
     pub is_fuzzy: bool,
 }
 
@@ -163,7 +164,8 @@ mod tests {
     use super::*;
     use crate::Settings;
 
-    /// Builds a tree with nodes at these paths, created by the first transactions of the epoch.
+    /// Builds a tree by creating a node at each of `paths`. The creates get consecutive zxids from the start of
+    /// `epoch`.
     fn tree(epoch: u32, paths: &[&str]) -> Tree {
         let mut tree = Tree::new(Settings::default());
         let mut zxid = Zxid::epoch_start(Epoch(epoch));
@@ -215,8 +217,8 @@ mod tests {
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);
-        // A matching digest proves that the leader encodes paths as UTF-8, so later mismatches count as real
-        // differences again.
+        // The mismatches above were blamed on the leader's character set. A matching digest proves that the leader uses
+        // UTF-8, so the next mismatch must be reported as a real difference.
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         assert!(is_different(verdict(&mut tree, other)));
     }

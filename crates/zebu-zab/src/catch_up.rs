@@ -77,9 +77,9 @@ impl Default for SyncLimits {
 }
 
 impl SyncLimits {
-    /// Checks whether synchronizing an observer would exceed the limit on concurrent synchronizations. If so, returns
-    /// the reason for refusing the observer. The first message in `sent` shows which limit applies: the one for
-    /// snapshots or the one for transactions. `all` contains every synchronization in progress, including this one.
+    /// Returns the reason to refuse an observer if too many learners are being synchronized at once. Snapshot transfers
+    /// and DIFF or TRUNC synchronizations have separate limits. `sent` holds the messages prepared for this observer,
+    /// which determine the kind of synchronization. `all` lists the synchronizations in progress, including this one.
     pub(crate) fn refusal<'a>(
         self,
         sent: &[LeaderEffect],
@@ -118,8 +118,8 @@ pub(crate) enum Next {
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// Last transaction in the on-disk log, or `None` if log reads are not enabled. Log reads also pace the batches, so
-    /// without them a learner is sent all missing transactions at once.
+    /// The last transaction in the on-disk log, or `None` if log reads are disabled. Flow control depends on log reads,
+    /// so with `None` a learner is sent all its missing transactions at once.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -132,17 +132,16 @@ pub(crate) struct CatchUp {
     /// Transactions after this zxid were sent to the learner as proposals, so they are in its log. Earlier transactions
     /// may be only in its snapshot. `None` if unknown.
     logged_after: Option<Zxid>,
-    /// How the learner is being synchronized (by snapshot or by transactions), and the zxid up to which it has the
-    /// history, counting everything sent so far. `None` until the method has been chosen.
+    /// The synchronization method, and the zxid that the learner will reach once it has received everything sent so
+    /// far. `None` until the method has been chosen.
     sent: Option<(SyncKind, Zxid)>,
     /// Transactions after this zxid must stay in memory, because the learner still needs them.
     needed_after: Option<Zxid>,
-    /// Whether the synchronization is paused until the learner has received everything sent so far. See
-    /// [`CatchUp::pause`].
+    /// True while the server waits for the learner to receive the data already sent. See [`CatchUp::pause`].
     is_pausing: bool,
     portion_bytes: usize,
-    /// The learner's lag when the previous batch was prepared: the history's last zxid minus the last zxid sent to the
-    /// learner.
+    /// The learner's most recently measured lag, as a difference of zxids. If the lag does not shrink, the server sends
+    /// more transactions at a time.
     distance: i64,
 }
 
@@ -175,7 +174,8 @@ impl CatchUp {
         self.sent.map(|(kind, _)| kind)
     }
 
-    /// Returns the zxid after which all transactions must stay in memory, because the learner still needs them.
+    /// Returns a lower bound for the transactions that the learner still needs. Those with a higher zxid must stay in
+    /// memory.
     pub(crate) const fn needed_after(&self) -> Option<Zxid> {
         self.needed_after
     }
@@ -214,8 +214,9 @@ impl CatchUp {
         };
         match part.filter(|part| part.continues(sent)) {
             Some(part) => self.send(part.entries, out),
-            // A pause has ended. Pauses read nothing, so an empty result is expected. If the learner's next
-            // transactions were evicted from memory in the meantime, `next` reads them from the log.
+            // No transactions are expected here, because this request only waited for the learner to receive the
+            // earlier data. If the next transactions were evicted from memory during the wait, `next` reads them from
+            // the log.
             None if self.is_pausing => {}
             None => return Next::Lost,
         }
@@ -232,12 +233,13 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // DIFF normally carries this server's last zxid. The learner's last zxid (`after`) can be higher if it
-            // marks the start of a new epoch, so send whichever is higher.
+            // DIFF must not carry a zxid lower than the learner's own (`after`). The learner can be at the start of a
+            // new epoch, such as 0x300000000, while this server's last transaction is still in the previous epoch.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
-                // The snapshot contains every transaction committed so far, so continue after `last`.
+                // The snapshot contains everything committed up to `last`, so only later transactions remain to be
+                // sent.
                 out.push(LeaderEffect::SendSnapshot(self.learner));
                 self.sent = Some((SyncKind::Snapshot, last));
                 return match committed.durable {
@@ -292,9 +294,9 @@ impl CatchUp {
         Next::Read(LogRead {
             learner: self.learner,
             after,
-            // Read as far as the log is durable, including transactions that are still in memory. New writes may evict
-            // those while this batch is being read and sent. If each read stopped where the in-memory transactions
-            // begin, the learner might never catch up.
+            // Read up to the last durable transaction, even if part of that range is also in memory. New writes keep
+            // evicting transactions from memory. If each read stopped at the oldest transaction in memory, a new gap
+            // could open every time, and the learner might never catch up.
             until: committed
                 .durable
                 .map_or(recent.base(), |durable| recent.last_until(durable)),
@@ -303,8 +305,8 @@ impl CatchUp {
         })
     }
 
-    /// Pauses the synchronization until the learner has received everything sent so far. The driver always waits for
-    /// that before it completes a log read, so a pause is simply a request to read zero transactions.
+    /// Pauses the synchronization until the learner has received everything sent so far. The pause is implemented as an
+    /// empty log read. This works because the driver answers a log read only after all earlier data has been delivered.
     const fn pause(&mut self, sent: Zxid) -> Next {
         self.needed_after = Some(sent);
         self.is_pausing = true;
@@ -408,9 +410,9 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while clients keep writing. Each log read is accompanied by 30 new transactions of 100
-    /// KiB. `during_first` is the number of extra transactions written before the first read completes. Returns the
-    /// zxids of the proposals sent to the learner.
+    /// Synchronizes a learner while clients keep writing, and returns the zxids of the proposals sent to it. During
+    /// each log read, the clients write 30 transactions of 100 KiB. During the first read, they write `during_first`
+    /// more.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);

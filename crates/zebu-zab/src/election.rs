@@ -19,8 +19,8 @@ use crate::vote::Ballot;
 /// voter that may have lost data.
 const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 
-/// In a two-voter ensemble, how long a voter waits for the other's vote before leading alone. Applies only if the other
-/// voter is reachable but silent. A server that is just starting up replies much sooner.
+/// In a two-voter ensemble, how long a voter waits for a vote from its peer before leading alone. The wait applies only
+/// if the peer is reachable but silent. It is long enough for a peer that is just starting up to reply.
 const SURVIVOR_WAIT_MS: u64 = 4000;
 
 /// How long a server looks for a leader before it also asks the observers for the current configuration. If every voter
@@ -125,8 +125,8 @@ struct Looking {
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that are already leading or following, whichever election round the votes belong to.
     outside: BTreeMap<Sid, Ballot>,
-    /// For each server, the last of its votes that this server answered. Prevents answering the same vote twice.
-    /// Cleared at each periodic resend of this server's proposal.
+    /// The most recently answered vote from each server, kept to avoid answering the same vote twice. Cleared at each
+    /// periodic resend of this server's proposal.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
@@ -136,7 +136,8 @@ struct Looking {
     /// Deadline for the other voter's vote in a two-voter ensemble. After this time, a silent voter is treated as
     /// unreachable.
     alone_at: Millis,
-    /// Time at which this server starts asking the observers for their configuration.
+    /// If no leader is found by this time, this server also asks the observers for the current configuration. Its own
+    /// list of voters may be out of date.
     asks_observers_from: Millis,
     /// The epoch of a leader that this server refuses to join, if any. It refuses when its own log has transactions
     /// from a later epoch than that leader's.
@@ -203,8 +204,8 @@ impl Election {
         self.decided.vote
     }
 
-    /// Returns the epoch of the other servers' leader if this server refuses to join that leader. It refuses when its
-    /// own log has transactions from a later epoch.
+    /// Returns the epoch of a leader that this server has refused to join, if any. A leader is refused if this server's
+    /// log has transactions from an epoch later than the leader's.
     #[must_use]
     pub(crate) fn older_leader(&self) -> Option<Epoch> {
         self.looking.as_ref()?.older
@@ -230,16 +231,16 @@ impl Election {
     /// Starts an election.
     pub(crate) fn look(&mut self, standing: Standing, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         self.state = PeerState::Looking;
-        // A server that prefers not to lead starts with an empty vote, which names no leader. Avoid that if the
-        // configuration has groups, because Java ZooKeeper then throws an exception on a voter's empty vote.
+        // A server that prefers not to lead normally starts by voting for nobody. If the configuration has groups, the
+        // server votes for itself instead, because a vote for nobody would cause an exception on Java servers.
         let may_yield = !standing.is_observer && !self.members.committed().is_hierarchical();
         self.standing = Standing {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server with an empty vote starts at round 0, so that it adopts the other servers' round. With a higher
-        // round, it would ignore their proposals, and they would ignore its empty vote. This also matters for a server
-        // that considers itself a non-voter: a proposed configuration that it has not seen yet may need its vote.
+        // A server that votes for nobody starts at round 0, so that it adopts the round of the other servers. In a
+        // higher round, it would ignore their proposals and never cast a real vote. Even a non-voter must avoid this,
+        // because it may be a voter in a proposed configuration that it has not seen yet.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -264,8 +265,8 @@ impl Election {
             && self.standing.yields
         {
             // The last leader refused this server, possibly because this server has accepted a later epoch. That leader
-            // will keep refusing until it learns how recent this server's history is. An empty vote does not carry that
-            // information. So send that leader a vote for this server, which includes its epoch and last zxid.
+            // will keep refusing until it learns this server's epoch and last zxid. A vote for nobody carries neither,
+            // so send that leader a vote that names this server.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -493,13 +494,12 @@ impl Election {
         if is_of_this_round {
             looking.received.insert(from, ballot);
         }
-        // Do not join a leader that lacks this server's transactions: it would either truncate them or keep refusing
-        // this server. Either that leader is about to be replaced, or the rest of the ensemble was restored from a
-        // backup.
+        // Do not join a leader whose epoch is older than that of this server's last transaction. It would truncate this
+        // server's log or keep refusing this server. This situation arises when the leader is about to be replaced, or
+        // when the other servers were restored from a backup.
         //
-        // Compare the leader's epoch with the epoch of this server's last transaction. `currentEpoch` can be too high:
-        // it may come from a leader that failed before establishing its epoch. The next leader may then announce a
-        // lower epoch until it establishes its own, and it may need this server for a quorum.
+        // `currentEpoch` is not used for this check, because it can come from a leader that failed before establishing
+        // its epoch. The next leader may announce a lower epoch at first, and may need this server for a quorum.
         let own_epoch = match self.standing.last_zxid {
             NO_HISTORY => 0,
             last => i64::from(last.epoch().0),

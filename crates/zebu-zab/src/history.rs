@@ -43,7 +43,7 @@ pub(crate) const BYTES_MAX: usize = 32 << 20;
 #[derive(Clone, Debug)]
 pub struct RecentHistory {
     entries: VecDeque<Proposal>,
-    /// The transaction immediately before the first entry.
+    /// The zxid just before the oldest transaction in `entries`.
     base: Zxid,
     bytes: usize,
     /// Maximum number of transactions to keep (`zookeeper.commitLogCount`).
@@ -74,8 +74,8 @@ impl RecentHistory {
         }
     }
 
-    /// Injects a fault for testing: a learner that has extra transactions is asked to truncate its log back to the last
-    /// transaction of this history, even if its log may not contain that transaction.
+    /// Injects a fault for testing. The server then asks a learner to truncate its log without checking that the log
+    /// contains the target transaction.
     #[cfg(feature = "faults")]
     pub(crate) const fn truncate_anywhere(&mut self) {
         self.truncates_anywhere = true;
@@ -191,13 +191,12 @@ impl RecentHistory {
         }
     }
 
-    /// Returns whether a learner whose history ends at zxid `peer` can truncate its log to the last transaction of this
-    /// history. The log must contain that transaction.
+    /// Returns whether it is safe to send TRUNC to a learner whose last zxid is `peer`. The target of the truncation is
+    /// the last zxid of this history, and the learner's log must have a record with that zxid.
     ///
-    /// A Java learner truncates its log after the first record at or beyond the requested zxid. So if the log lacks the
-    /// requested transaction, the next record, which is uncommitted, stays in the log permanently. Two kinds of zxid
-    /// have no log record: the start of an epoch, and transactions received as part of a snapshot. Java leaders request
-    /// a truncation even in these cases.
+    /// If that record is missing, a Java learner cuts its log after the next record instead. An uncommitted transaction
+    /// then stays in its log permanently. The record is missing if the zxid marks the start of an epoch, or if the
+    /// learner received the transaction as part of a snapshot. Java leaders send TRUNC even in these cases.
     fn can_truncate(&self, peer: Zxid, logged_after: Option<Zxid>) -> bool {
         #[cfg(feature = "faults")]
         if self.truncates_anywhere {
@@ -227,9 +226,9 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether this batch directly follows the zxid `last`, without a gap. Normally, the log record that
-    /// precedes the batch (`self.before`) must be `last` itself. The start of an epoch has no log record, so if `last`
-    /// is one, any earlier record is accepted.
+    /// Returns whether this batch follows the zxid `last` without a gap. Normally, the log record just before the batch
+    /// must have that zxid. A zxid that marks the start of an epoch has no log record, so in that case any earlier
+    /// record is accepted.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -245,8 +244,8 @@ impl LogPart {
         if self.before == peer || peer.counter() == 0 {
             return SyncPlan::Diff { after: peer };
         }
-        // The learner ends with a transaction from an earlier epoch that this server's log does not contain. Replace
-        // the learner's state with a snapshot, as `RecentHistory::plan` does.
+        // The learner's last transaction is from an earlier epoch and is not in this server's log. Send a snapshot, as
+        // `RecentHistory::plan` does.
         SyncPlan::Snapshot
     }
 }
@@ -275,7 +274,7 @@ pub(crate) enum SyncPlan {
 mod tests {
     use super::*;
 
-    /// Pass this as `logged_after` for a learner that has all of its transactions in its log.
+    /// The `logged_after` value for a learner whose log goes back to the very first transaction.
     const LOGGED_ALL: Option<Zxid> = Some(Zxid::ZERO);
 
     const fn zxid(epoch: i64, counter: i64) -> Zxid {
@@ -330,8 +329,8 @@ mod tests {
         }
     }
 
-    /// The learner's last zxid is the start of an epoch. It is not a transaction, so the learner has nothing to
-    /// truncate.
+    /// A learner's last zxid can be an epoch marker, with counter 0. No log record has such a zxid, so a marker that is
+    /// missing from the leader's history does not call for a truncation.
     #[test]
     fn a_learner_ends_with_the_beginning_of_an_epoch() {
         let older = SyncPlan::Older;
@@ -354,7 +353,7 @@ mod tests {
         );
         // A new ensemble.
         check(&history(zxid(0, 0), &[]), &[(zxid(0, 0), diff(zxid(0, 0)))]);
-        // The history has a base in epoch 2, followed by a single transaction in epoch 4.
+        // Only the first transaction of epoch 4 is in memory. The transaction before it was in epoch 2.
         check(
             &history(zxid(2, 5), &[zxid(4, 1)]),
             &[
@@ -446,7 +445,7 @@ mod tests {
         history.keep_after(Some(zxid(0, 4)));
         push(&mut history, 995, 10);
         assert_eq!((history.base(), history.entries.len()), (zxid(0, 4), 996));
-        // Surplus transactions are dropped a few at a time, and their memory is released.
+        // Once no learner needs the old transactions, they are evicted a few at a time and their memory is released.
         history.keep_after(None);
         push(&mut history, 1, 10);
         assert_eq!(history.entries.len(), 997 - FORGOTTEN_AT_ONCE);

@@ -160,8 +160,8 @@ mod tests {
             for change in [0x01, 0x80, 0xff] {
                 let mut damaged = sealed.clone();
                 damaged[at] ^= change;
-                // Ignore the result. Decryption can still succeed if the damaged byte is part of the algorithm
-                // identifier.
+                // Check only that a damaged key causes no panic. An error is not guaranteed, because decryption can
+                // succeed despite damage to the algorithm identifier.
                 let _ = open_key(&damaged, &password);
             }
         }

@@ -1,4 +1,5 @@
-//! Prepares transactions that write exactly the given values. Used to restore the tree from a snapshot.
+//! Prepares the transactions that restore the tree from a snapshot. Unlike client writes, these transactions set
+//! version numbers to given values instead of incrementing them.
 
 use alloc::vec::Vec;
 
@@ -11,15 +12,14 @@ use crate::{Rights, Tree, digest, quota};
 
 impl Pending {
     /// Returns a single transaction that makes all `changes`, without checking permissions or quotas. Version numbers
-    /// are written exactly as given. Creating a node raises its parent's child counter (`cversion`) to the value given
-    /// in the change, and always by at least 1.
+    /// are written exactly as given, except that a create always increases the parent's `cversion`.
     ///
     /// Skips changes that are no longer possible, for example because a node has since expired. If none remain, returns
     /// `None` without using the zxid.
     ///
     /// # Panics
-    /// If an ACL change is combined with other changes, because Java servers do not accept ACL changes inside a multi.
-    /// Also if a change does anything other than create, delete or modify a node.
+    /// - If an ACL change is combined with other changes. Java servers do not accept ACL changes inside a multi.
+    /// - If a change does not create, delete or modify a node.
     pub fn prepare_exactly(
         &mut self,
         tree: &Tree,
@@ -43,8 +43,9 @@ impl Pending {
         Some(self.record(tree.settings(), context, Ok(txn)))
     }
 
-    /// Records `change` as pending and returns it, or returns `None` if the change is no longer possible. For a create,
-    /// raises `parent_cversion` if needed, so that it exceeds the parent's current `cversion`.
+    /// Records `change` as pending and returns it. Returns `None` if the change cannot be made, for example because the
+    /// node to create already exists. A create must increase the parent's `cversion`, so a value that is too low is
+    /// raised.
     fn change_exactly(&mut self, tree: &Tree, context: &RequestContext<'_>, mut change: Txn) -> Option<Txn> {
         let zxid = context.zxid;
         match &mut change {

@@ -64,9 +64,10 @@ impl Pending {
 
     /// Returns `paths` together with all nodes below them.
     ///
-    /// An ephemeral node normally has no children. But it can have some if it counted as another node type under
-    /// earlier settings, such as `extendedTypesEnabled`. The transaction must list the children too: Java servers
-    /// delete only the listed nodes, and would keep the orphans in memory until they restart.
+    /// An ephemeral node normally has no children. But a change of settings, such as turning off
+    /// `extendedTypesEnabled`, can make an existing node with children count as ephemeral. The close-session
+    /// transaction must then list the children too. Java servers delete only the listed nodes, and would keep the
+    /// orphans in memory until they restart.
     fn with_descendants(&self, tree: &Tree, paths: Vec<String>) -> Vec<String> {
         let has_children = |path: &String| match self.find(path) {
             Some(record) => record.state.as_ref().is_some_and(|state| state.children > 0),

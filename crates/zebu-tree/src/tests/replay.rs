@@ -89,8 +89,8 @@ fn nodes_that_stop_java_servers_are_neither_created_nor_deleted() {
     let path = "/zookeeper/zookeeper_limits";
     let refused = error(ErrorCode::BadArguments);
     assert_eq!(bench.run(&create(path, CreateMode::Persistent)), refused);
-    // Simulate a Java leader, which would create the node. Deleting it must still be refused, because the delete would
-    // crash all Java servers.
+    // A Java leader would not refuse this create, so add the node by forging a transaction. Zebu must then refuse to
+    // delete the node, because the delete would crash all Java servers.
     let mut made = bench.prepare(&create("/zookeeper/other", CreateMode::Persistent));
     if let Txn::Create(txn) = &mut made.txn {
         txn.path = path.into();

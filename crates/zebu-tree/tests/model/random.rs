@@ -145,7 +145,7 @@ pub(crate) fn path(random: &mut Random, quotas: QuotaNodes) -> String {
         }
     }
     if quotas == QuotaNodes::Free && random.one_in(4) {
-        // Move the path below `/zookeeper/quota`, and sometimes make it a `zookeeper_limits` or `zookeeper_stats` node.
+        // Prefix the path with `/zookeeper/quota`, and sometimes append `zookeeper_limits` or `zookeeper_stats`.
         path.insert_str(0, "/zookeeper/quota");
         match random.below(3) {
             0 => path.push_str("/zookeeper_limits"),

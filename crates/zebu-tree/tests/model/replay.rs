@@ -68,9 +68,9 @@ fn replay_onto_any_later_state_gives_the_same_result() {
 fn dump(tree: &Tree, quotas: QuotaNodes) -> Dump {
     match quotas {
         QuotaNodes::Fixed => Dump::of(tree),
-        // Leave quota usage out of the comparison, because replay cannot always reproduce it, in zebu or in Java
-        // ZooKeeper. A quota misses writes made while it has no limits, and writes that are charged to a nested quota.
-        // Its usage therefore depends on which quotas existed at the time of each write.
+        // Do not compare quota usage, because neither zebu nor Java ZooKeeper can always reproduce it by replay. Usage
+        // depends on which quotas existed at the time of each write: a write is counted only by the innermost quota
+        // that has limits.
         QuotaNodes::Free => Dump::of(tree).without_usage(),
     }
 }

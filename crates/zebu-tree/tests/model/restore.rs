@@ -70,8 +70,8 @@ impl Server {
         }
     }
 
-    /// Makes this server's tree match `wanted`, a tree loaded from a snapshot. `random` decides how many transactions
-    /// are in flight. Returns how the two trees differed before the restore.
+    /// Restores this server's tree to the snapshot `wanted`. Applies the transactions at random intervals, so that
+    /// several can be pending at once. Returns the differences found before the restore.
     fn restore(&mut self, wanted: Tree, random: &mut Random) -> Difference {
         let mut restoration = Restoration::new(wanted).unwrap();
         let mut first = None;

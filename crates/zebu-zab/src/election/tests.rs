@@ -143,8 +143,9 @@ fn servers_without_a_vote_are_answered_but_not_counted() {
     assert_eq!(out, vec![]);
 }
 
-/// Found by the simulator: server 4 was a voter only in a possibly uncommitted configuration, and no other server had a
-/// longer history. Servers unaware of that configuration rejected votes for server 4, so no leader was ever elected.
+/// Regression test for a deadlock found by the simulator. Server 4 was added as a voter by a configuration change that
+/// may not have been committed. No server had a longer history, so server 4 received votes. But the servers that had
+/// not seen the change rejected those votes, and no leader was ever elected.
 #[test]
 fn a_voter_of_an_uncommitted_change_can_be_elected() {
     let mut next = QuorumConfig::clone(members().committed());

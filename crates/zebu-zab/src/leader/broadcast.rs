@@ -70,8 +70,8 @@ impl Leader {
             proposal.zxid,
             self.last_proposed
         );
-        // Refuse the counter's maximum value, because the next zxid would overflow into an epoch that no server has
-        // accepted.
+        // The zxid counter must stay below its maximum. Otherwise, the next zxid would overflow into an epoch that no
+        // server has accepted.
         assert!(
             proposal.zxid.counter() < u32::MAX,
             "{} is no transaction",
@@ -173,10 +173,11 @@ impl Leader {
 
     /// Sends the commits that were held back while a follower was being synchronized.
     ///
-    /// A follower cannot use commits until it is synchronized, and Java followers mishandle early commits in two ways.
-    /// Releases 3.8 and 3.9 (up to 3.9.2) fail if a proposal sent before `NEWLEADER` is committed, and write
-    /// transactions twice and out of order (ZOOKEEPER-4394). All releases fail to activate a committed configuration
-    /// change unless it is their first pending proposal.
+    /// A follower cannot use commits until it is synchronized. Early commits also trigger two bugs in Java followers:
+    ///
+    /// - Releases 3.8 and 3.9 (up to 3.9.2) mishandle the commit of a proposal sent before `NEWLEADER`. They fail, and
+    ///   they write transactions twice and out of order (ZOOKEEPER-4394).
+    /// - All releases activate a committed configuration change only if it is their first pending proposal.
     pub(super) fn release_commits(&mut self, id: LearnerId, out: &mut Effects) {
         if self.commits_early() {
             return;
