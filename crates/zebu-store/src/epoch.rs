@@ -37,8 +37,8 @@ pub struct Epochs {
     pub current: Epoch,
 }
 
-/// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. At startup, a Java server adopts the
-/// epoch in this file if its last transaction is from a later epoch than `currentEpoch`.
+/// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. A Java server may find at startup that
+/// its last transaction is from a later epoch than `currentEpoch`. It then takes the epoch from this file.
 const ANNOUNCEMENT: &str = "currentEpoch.tmp";
 
 impl Store {
@@ -136,9 +136,10 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so save time by using one directory sync for both `currentEpoch` and
-        // `zebu.expected-log`. After a power failure, only one of the two files may be up to date. This is safe because
-        // the leader's transactions are already durable.
+        // Clients are waiting for the new leader, so save time: one directory sync covers both `currentEpoch` and
+        // `zebu.expected-log`. A power failure may keep one update and lose the other. Neither case loses data, because
+        // the leader's transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and raises
+        // an outdated `currentEpoch` to the last transaction's epoch.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;

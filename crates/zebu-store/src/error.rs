@@ -182,7 +182,7 @@ pub enum StoreError {
         path: PathBuf,
         /// The epoch in that file.
         found: Epoch,
-        /// Where the later epoch was found, for the error message: "the log" or "currentEpoch".
+        /// Name of the source that has a higher epoch than the file at `path`: "the log" or "currentEpoch".
         reason: &'static str,
         /// The later epoch.
         wanted: Epoch,

@@ -26,8 +26,8 @@ pub(crate) const LOCK_FILE: &str = "zebu.lock";
 
 /// File that names the newest log file created by zebu. See `log/newest.rs`.
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
-/// Marker file that holds the name of a log file. Recovery uses it to detect that this log file is missing. See
-/// `log/newest.rs`.
+/// Marker file that names the newest log file created by zebu. Without this marker, recovery could not detect that the
+/// newest log file was deleted. See `log/newest.rs`.
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
 /// Marker file that exists while the server is receiving its lost data from a leader. See `refill.rs`.
 pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
@@ -45,7 +45,7 @@ pub enum Compression {
     None,
     /// `.gz`
     Gz,
-    /// `.snappy`, in the Xerial library's stream format.
+    /// Compressed with Snappy, in the stream format of the Xerial library. The file name ends in `.snappy`.
     Snappy,
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}")
 }
 
-/// Returns whether `name` is a temporary name that all servers ignore, as left by an interrupted write.
+/// Returns whether `name` belongs to a temporary file that no server would load. Interrupted writes leave such files.
 pub(crate) fn is_leftover(name: &str) -> bool {
     let is_temporary = name.starts_with(TEMPORARY_PREFIX) || name.ends_with(TEMPORARY_SUFFIX_1);
     is_temporary && parse_snapshot_name(name).is_none()

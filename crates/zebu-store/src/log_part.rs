@@ -16,7 +16,7 @@ use crate::{LogIterator, LogProblem, Store, StoreError};
 pub struct LogPart {
     /// Zxid of the transaction that immediately precedes `records` in the log.
     pub before: Zxid,
-    /// Transactions that follow `before`. Each entry contains the zxid, and the transaction's header, record and digest
+    /// The transactions, as pairs of zxid and encoded bytes. The bytes hold the transaction's header, record and digest
     /// in wire format.
     pub records: Vec<(Zxid, Vec<u8>)>,
 }
@@ -113,7 +113,8 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Start at the file's first transaction, so that a gap before `after` is also detected.
+        // Read from the file's first transaction instead of skipping to `after`. This also detects gaps in the earlier
+        // part of the file.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {

@@ -1,9 +1,9 @@
 //! Recovers the state on disk: the newest undamaged snapshot, then every transaction after it.
 //!
-//! Recovery reads and verifies the snapshot and the log after it before it changes any file. Then it truncates an
-//! incomplete write at the end of the log, or of the last file that zebu wrote before a Java server took over. It also
-//! removes partial writes that a full disk left between complete records. Finally, it syncs every file it read, because
-//! after a process crash the data may still exist only in the page cache.
+//! Recovery verifies the snapshot and the log before it changes any file. Then it truncates an incomplete write at the
+//! end of the log. If a Java server has taken over from zebu, the last file that zebu wrote gets the same repair.
+//! Recovery also removes partial writes that a full disk left between complete records. Finally, it syncs every file it
+//! read, because after a process crash the data may still exist only in the page cache.
 //!
 //! Based on `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. Zebu deviates where Java ZooKeeper would
 //! skip unreadable data, or would refuse to start even though nothing was lost.
@@ -54,15 +54,16 @@ pub trait RecoverySink {
     ///
     /// # Errors
     /// If the node is invalid, for example because it has no parent. Recovery then tries an older snapshot. An unknown
-    /// ACL key is valid, because Java servers write the ACL table before the nodes while clients keep writing.
+    /// ACL key is not an error. A Java server writes the ACL table before the nodes, and a client may set a new ACL in
+    /// between.
     fn node(&mut self, node: NodeRecord<'_>) -> Result<(), SinkError>;
 
     /// Receives the tree digest stored in the snapshot. The digest may have been computed at a later zxid than the one
     /// in the snapshot's file name.
     fn digest(&mut self, digest: SnapshotDigest);
 
-    /// Signals the end of the snapshot with the given zxid, so that the sink can check and finish its state. All
-    /// checksums have been verified by then. Not called if there is no snapshot.
+    /// Called once the whole snapshot has been read and its checksums verified. The argument is the snapshot's zxid.
+    /// The sink can now run its final checks and finish building its state. Not called if there is no snapshot.
     ///
     /// # Errors
     /// If the parts of the snapshot contradict each other. Recovery then tries an older snapshot.
@@ -116,8 +117,8 @@ pub struct Recovered {
     pub trustworthy: bool,
 }
 
-/// An incomplete write that was removed from the end or the middle of a log file. Its transactions were either never
-/// acknowledged or logged again later.
+/// An incomplete write that was removed from the end or the middle of a log file. No acknowledged transaction is lost:
+/// if the write contained any, they appear again later in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// Path of the log file. The file was deleted if it had no complete record.
@@ -196,9 +197,9 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest usable snapshot into `sink`, and returns the newer snapshots that failed to load. A snapshot
-    /// fails to load if it is incomplete (its write was interrupted) or damaged. If no snapshot loads, returns an error
-    /// if at least one is damaged, and otherwise returns the incomplete ones.
+    /// Loads the newest usable snapshot into `sink`, and returns the newer snapshots that failed to load. Each of those
+    /// is either damaged or was left incomplete by an interrupted write. It is an error if no snapshot loads and at
+    /// least one is damaged. If all snapshots are merely incomplete, this method returns them without an error.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
@@ -271,10 +272,10 @@ impl Store {
         )
     }
 
-    /// Handles a `snapshot` that an early version of zebu (format 1) left half installed, and returns the log files to
-    /// replay. That version received the snapshot from a leader, but stopped before it had deleted all older snapshots
-    /// and logs. This method deletes them now, unless a Java server has since loaded the snapshot and logged more
-    /// transactions.
+    /// Finishes a snapshot installation that an early version of zebu (format 1) began. Returns the log files to
+    /// replay. The early version received `snapshot` from a leader, but stopped before it had deleted all older
+    /// snapshots and logs. This method deletes those files now. It deletes nothing if a Java server has since logged
+    /// transactions on top of the snapshot.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -405,12 +406,11 @@ impl Store {
         Ok(())
     }
 
-    /// Repairs the end of the last log file that zebu wrote. Used when a Java server has since started a newer log
-    /// file.
+    /// Repairs the end of zebu's last log file after a Java server has started a newer one.
     ///
     /// A power failure may have left a gap in the file's last batch. Java ZooKeeper stops reading the file at that gap.
-    /// Zebu tolerates the gap only while `zebu.newest-log` names the file, so the gap must be removed before zebu
-    /// creates its next log file.
+    /// Zebu tolerates such a gap only in the newest log file that it wrote, as recorded in `zebu.newest-log`. The gap
+    /// must therefore be removed before zebu creates another log file.
     fn repair_overtaken(&self, file: &LogFile, rules: ReadRules) -> Result<Option<Cut>, StoreError> {
         let find_end = || {
             let mut reader = LogFileReader::open(&*self.shared().disk, file.clone(), rules)?;
@@ -514,7 +514,8 @@ impl Store {
     }
 }
 
-/// Returns the file to name in an error about the data as a whole: the last log file, or else the snapshot.
+/// Picks a path for an error message when no particular file is at fault. Prefers the last log file, then the snapshot,
+/// then `dir`.
 fn last_file(log: &LogIterator, snapshot: Option<&SnapshotFile>, dir: &Path) -> PathBuf {
     let last = log.files().last().map(|file| &file.path);
     let path = last.or(snapshot.map(|snapshot| &snapshot.path));
@@ -574,26 +575,26 @@ impl Lost {
         }
     }
 
-    /// Returns whether transactions were lost along with this unloadable snapshot. Call this only if the snapshot's
-    /// zxid is not in the log. `last` is the last transaction in the log.
+    /// Returns whether data is lost because this snapshot failed to load. Call this only if the log does not contain
+    /// the snapshot's zxid. `last` is the last transaction in the log.
     ///
     /// An incomplete snapshot alone does not prove data loss, because its last transactions may never have reached the
     /// disk. But if the log continues past the snapshot's zxid, the snapshot was once complete and was later
     /// overwritten. A Java server does this after receiving a leader's tree: if no transaction arrives before its next
     /// snapshot, it reuses the same file.
     ///
-    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A Java server may have received a
-    /// snapshot with such a zxid from its leader, in which case the log may lack its transactions. Or the server may
-    /// have taken the snapshot itself, in which case the log has them all. The file name does not show which. Recovery
+    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A snapshot with such a zxid is
+    /// ambiguous. If a Java server received it from a leader, it may hold data that is not in the log. If the server
+    /// took the snapshot itself, the log has all the data. The file name does not show which case applies. Recovery
     /// counts such a snapshot as data loss if it is damaged, but not if it is merely incomplete.
     fn is_missed(&self, last: Zxid) -> bool {
         !self.is_unfinished || (self.zxid.counter() != 0 && self.zxid < last)
     }
 }
 
-/// Passes the transactions after `base` to `sink`, and returns the last zxid. `lost` lists the snapshots that failed to
-/// load. Returns an error if the log lacks their transactions. That can happen if a snapshot came from a leader, or was
-/// written before its transactions were logged.
+/// Passes the transactions after `base` to `sink`, and returns the last zxid. `lost` lists newer snapshots that failed
+/// to load. The log must make up for each of them, and this function returns an error if data is missing. That can
+/// happen if a snapshot came from a leader, or was written before its transactions were logged.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,
@@ -617,9 +618,9 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // Once replay reaches the zxid of a snapshot that failed to load, the log has supplied all the data in that
-        // snapshot. The snapshot's zxid may also fall between two transactions, for example at the start of an epoch.
-        // In that case, the log must prove that nothing is missing between the two.
+        // A snapshot that failed to load is no longer needed once the replay reaches its zxid. The replay may also jump
+        // over that zxid, for example at the start of an epoch. The jump counts only if the log file's header proves
+        // that no transaction was skipped.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

@@ -29,10 +29,10 @@ impl Store {
         }
     }
 
-    /// Returns whether the server stopped before a leader had finished restoring its lost data, as shown by the marker
-    /// file `zebu.refilling`. Deletes the marker and returns `false` in two cases: the server has since joined a later
-    /// epoch, or `is_vouched_for` is set. The caller sets it if `db.autocreate` or the `initialize` file allows a new
-    /// database.
+    /// Returns whether this server lost its data, and then stopped before it had received a full copy from a leader.
+    /// The marker file `zebu.refilling` records this state. The marker is deleted and the result is `false` if the
+    /// server has since joined a later epoch, or if `is_vouched_for` is set. The caller sets that flag if
+    /// `db.autocreate` or the `initialize` file allows a new database.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     locks: Vec<Box<dyn DiskLock>>,
 }
 
-/// Directories that a power failure could still lose, because their parent directories have not been synced yet.
+/// Directories that might not survive a power failure, because their parent directories have not been synced yet.
 /// Returned by [`Store::open_unsynced`].
 #[derive(Debug)]
 #[must_use = "a power failure can lose the directories until they are synced"]
@@ -80,8 +80,9 @@ impl Store {
         Self::open_with(disk, options, None)
     }
 
-    /// Like [`Store::open`], but does not sync the parents of the store's directories, so that the caller can do other
-    /// work during that sync. The caller must sync the returned [`UnsyncedDirs`] before it accepts any transaction.
+    /// Like [`Store::open`], but leaves it to the caller to sync the parents of the store's directories. The caller can
+    /// then run the sync in parallel with other work. It must sync the returned [`UnsyncedDirs`] before it accepts any
+    /// transaction.
     ///
     /// # Errors
     /// Same as [`Store::open`].
@@ -220,7 +221,7 @@ impl Store {
         layout::list_logs(&*self.shared.disk, &self.shared.log_dir)
     }
 
-    /// Returns the total size of the files in each directory.
+    /// Returns the total file size of the snapshot directory and of the log directory.
     ///
     /// # Errors
     /// If a directory cannot be read.

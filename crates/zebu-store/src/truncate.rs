@@ -88,9 +88,9 @@ impl Store {
         })
     }
 
-    /// Finds the logged transactions on either side of the truncation point `to`: the last one at or before it, and the
-    /// first one after it. The search starts at `base`, the zxid of the snapshot being kept. The first value is `base`
-    /// if the log has nothing from there up to `to`.
+    /// Returns the last logged transaction at or before the truncation point `to`, and the first transaction after that
+    /// point. Only transactions newer than `base` are searched. `base` is the zxid of the snapshot being kept. It is
+    /// also returned as the first value if the search finds no transaction at or before `to`.
     fn around(&self, to: Zxid, base: Zxid) -> Result<(Zxid, Option<Zxid>), StoreError> {
         let mut log = self.log_after(base)?;
         let mut last = base;
@@ -99,9 +99,9 @@ impl Store {
                 Ok(Some(record)) => record.zxid,
                 Ok(None) => return Ok((last, None)),
                 Err(StoreError::Log(damage)) => match damage.problem {
-                    // The log may have a gap where the server caught up with a snapshot from its leader. That is not an
-                    // error if the log resumes after the truncation point, because everything from there on is to be
-                    // removed.
+                    // The log has a gap if a leader once sent this server a snapshot instead of individual
+                    // transactions. The gap is harmless if the log resumes after the truncation point, because the
+                    // truncation removes that part anyway.
                     LogProblem::Gap(next) if next > to => next,
                     _ => return Err(StoreError::Log(damage)),
                 },

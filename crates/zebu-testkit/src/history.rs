@@ -25,8 +25,8 @@ pub struct Record {
     pub connection: u32,
     /// Id of the session that the request was sent on.
     pub session: i64,
-    /// Minimum time for which the server must keep the session alive, in milliseconds. It starts when the client sends
-    /// a request that gets a reply, and restarts with each such request. 0 if unknown.
+    /// If this request gets a reply, the server must keep the session alive for at least this many milliseconds after
+    /// the request was sent. 0 if unknown.
     #[serde(default)]
     pub lives_ms: u64,
     /// Id of the server that the request was sent to.

@@ -421,8 +421,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // The queue nodes that have held the lock so far, each with the zxid at which its session first saw it at the head
-    // of the queue.
+    // All lock holders so far. Maps the name of each holder's node to the zxid at which the holder first saw that it
+    // had the lock.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

@@ -28,16 +28,16 @@ use crate::{
     Validity,
 };
 
-/// Limit on warnings about a certificate that does not match the server's host name. Each server is reported once, up
-/// to this many servers.
+/// Maximum number of servers to warn about because their certificate does not match their host name. Each server gets
+/// only one warning.
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
 /// Interval between certificate expiry warnings.
 const REPORT: Duration = Duration::from_secs(24 * 3600);
 
-/// Whether a TLS context accepts connections, makes them, or both. This determines which key and certificate files it
-/// requires.
+/// Whether a TLS context is for incoming connections, outgoing connections, or both. This determines which key and
+/// certificate files it requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
     /// Accepts connections.
@@ -398,7 +398,8 @@ fn accepting(
             names: None,
         })),
         (ClientAuth::Want, None) => {
-            // Without a trust store, Java ZooKeeper refuses clients that send a certificate, and accepts all others.
+            // Without a trust store, no client certificate can be verified. In this case, Java ZooKeeper accepts only
+            // clients that send no certificate. Zebu does not ask for one.
             tracing::warn!(
                 "clients are not asked for certificates, since there is no trust store (trustStore.location)"
             );

@@ -381,7 +381,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection, and notifies only one end. `by` is the process that does not notice the break.
+    /// Breaks a connection. The break goes unnoticed by one end, `by`. Only the other end is notified.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

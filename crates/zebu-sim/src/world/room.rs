@@ -7,9 +7,9 @@ use zebu_node::Stopped;
 use super::*;
 use crate::server::Machine;
 
-/// Time limit for a server with free disk space to become leader, in virtual milliseconds. The limit is over ten
-/// minutes. If a leader with a nearly full disk steps down and is promptly re-elected, it can wait ten minutes before
-/// stepping down again.
+/// Time limit for a server with free disk space to become leader, in virtual milliseconds. A leader with a nearly full
+/// disk may step down, get re-elected, and then wait ten minutes before it steps down again. The limit allows for that
+/// wait plus the normal recovery time.
 const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
 /// How long a server must stay leader to count as stable, in virtual milliseconds. This is longer than a leadership
 /// handover and the election that follows.

@@ -12,8 +12,8 @@ use crate::server::{Conditions, Machine, Step, Stop};
 
 /// `maxSessionTimeout` in the simulated servers.
 pub(super) const SESSION_MS_MAX: i32 = 600_000;
-/// Number of transactions by which a leader may exceed the zxid counter limit. This can happen because its own clients
-/// can still submit writes while it hands over leadership.
+/// A leader may log this many extra transactions after it reaches the zxid counter limit. It needs this slack because
+/// its own clients can still submit writes while it hands over leadership.
 const COUNTER_SLACK: u32 = 40;
 /// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
 /// exceeds this limit is in a busy loop.
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// Stops a process, and restarts the server later.
+    /// Stops a server, and schedules it to start again after a random delay.
     pub(super) fn restart(&mut self, side: Side, is_power_failure: bool) {
         if self.process_of(side).is_some() {
             self.down(side.server, is_power_failure);
@@ -347,7 +347,8 @@ impl World {
         })
     }
 
-    /// Reads a learner's missing transactions from the log. Sometimes reports that there are too many to send.
+    /// Reads a learner's missing transactions from the log. If the read may be declined, the simulator declines it half
+    /// of the time at random, as if there were too many transactions to send.
     pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
         let is_too_much = read.may_be_declined && self.random.once_in(2);
         let is_long = self.random.once_in(2);
@@ -390,8 +391,9 @@ impl World {
 
     // Requests.
 
-    /// Called when a server receives a request for a session. If the server is the leader and has decided to close the
-    /// session, notifies the checker, because the leader may refuse the session before proposing the close.
+    /// Called when a server receives a request for a session. A leader may reject the session as expired as soon as it
+    /// has decided to close it, even before it proposes the close. This method reports such a decision to the checker,
+    /// which would otherwise treat the rejection as a violation.
     pub(super) fn note_end(&mut self, side: Side, session: SessionId) {
         let Some(process) = self.process_of(side) else { return };
         let node = process.member.node_mut();

@@ -11,14 +11,14 @@ use crate::faulty::understood;
 /// State of a connection between a leader and a learner. Used only by injected faults.
 #[derive(Default)]
 pub(super) struct WrongLink {
-    /// Whether the learner has already sent an acknowledgement.
+    /// Whether the learner has sent any `ACK` packet on this connection.
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// State for `Bug::RegisteredLate`, where a leader drops new transactions for a learner for a while after it starts
-    /// to synchronize that learner. The first value is `World::acts` at that start, and identifies the packets that
-    /// belong to the synchronization itself. The second value is the time until which all other transactions are
-    /// dropped.
+    /// State for `Bug::RegisteredLate`, which makes a leader briefly drop new transactions for a learner that it has
+    /// begun to synchronize. The first value is the number of the simulator step (`World::acts`) that began the
+    /// synchronization. Packets from that step are delivered. Transactions from later steps are dropped until the time
+    /// in the second value.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -98,8 +98,9 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The faulty leader assumes that a learner's first ack is for `NEWLEADER`. If the first ack is for
-                    // a transaction instead (its zxid counter is not 0), drop the `NEWLEADER` ack that arrives later.
+                    // The faulty leader treats a learner's first ack as the ack for `NEWLEADER`. That is wrong if the
+                    // first ack is for a transaction, which has a nonzero zxid counter. The leader then no longer
+                    // expects the real `NEWLEADER` ack, so drop that ack when it arrives.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
                 return zxid.counter() != 0 || !link.wrong.is_history_over;

@@ -166,7 +166,7 @@ fn a_java_server_never_keeps_what_it_logged_alone() {
                 while !ensemble.serves(2) {
                     ensemble.run_for(100)?;
                 }
-                // Server 2 has the highest id, so a server with the same history votes for it.
+                // Make server 2 the leader. When the servers' histories are equal, the highest id wins the election.
                 let other = ensemble.leader()?;
                 ensemble.crash(other, false);
                 old = ensemble.leader_except(Some(other))?;
@@ -304,8 +304,8 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             let (witness, wiped, follower, leader, candidate) = (0, 1, 2, 3, 4);
             let mut ensemble = Ensemble::serving(seed, plan)?;
             (0..5).for_each(|index| ensemble.crash(index, false));
-            // The candidate wins two elections, each with a higher epoch. Both times, it crashes before its followers
-            // have synchronized with it.
+            // The server `candidate` wins two elections in a row, and raises the epoch each time. Both times, it
+            // crashes before its followers have synchronized with it.
             ensemble.start(witness)?;
             ensemble.start(wiped)?;
             for ms in [ms / 2, ms] {
@@ -319,8 +319,9 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             [follower, leader]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
-            // Of the running servers, only `witness` remembers the high epoch that `candidate` proposed. Let `witness`
-            // help elect `leader`, and then block it so that `leader` does not learn of that epoch.
+            // Of the running servers, only `witness` remembers the last epoch that `candidate` proposed. Let `witness`
+            // help elect `leader`. Then drop all messages from `witness` to `leader`, so that `leader` never learns of
+            // that epoch.
             until_elected(&mut ensemble, leader)?;
             ensemble.block(witness, leader);
             ensemble.start(wiped)?;

@@ -1,5 +1,5 @@
-//! Scenarios with scripted faults. The simulator checks all invariants at every step. Campaigns and other crates' tests
-//! cover the remaining faults.
+//! Scenarios with scripted faults. The simulator checks all invariants at every step. Faults that are not scripted here
+//! are covered by randomized simulations and by the tests of other crates.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod disks;

@@ -21,8 +21,8 @@ enum Failing {
     Leader,
     Joiner,
     Majority,
-    /// A server loses power while it saves the new configuration. The value is the number of save steps that succeed
-    /// first.
+    /// A server loses power while it saves the new configuration. Saving takes several steps, and this many of them
+    /// succeed before the power fails.
     Keeper(u64),
 }
 
@@ -231,10 +231,9 @@ fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
     });
 }
 
-/// A server with an empty disk is about to join. It first reaches an observer that missed the latest membership
-/// changes. That observer's configuration lists the joining server as the only voter. Neither server has the address of
-/// any other voter, so both must get the current configuration from other observers. In Java ZooKeeper, neither would
-/// find the ensemble again.
+/// Server 0 has an empty disk and is about to join. The first server that it reaches is observer 3, whose outdated
+/// configuration lists server 0 as the only voter. Both servers now lack the address of any current voter. They must
+/// fetch the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
 #[test]
 fn a_joiner_that_hears_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {

@@ -75,9 +75,9 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // `zebu.newest-log` names the log file that is known to have a flush mark, the trailer that zebu writes after
-        // each batch. If both `zebu.newest-log` and the trailer are missing, the reader treats unwritten sectors
-        // between records as damage instead of an interrupted write.
+        // Zebu writes a trailer after each batch of records, but a power failure can lose that trailer.
+        // `zebu.newest-log` then still shows that zebu wrote the file. The reader needs this evidence to accept
+        // unwritten sectors between records as an interrupted write. Otherwise it reports them as damage.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -169,8 +169,9 @@ impl LogFileReader {
         self.end
     }
 
-    /// Returns the byte ranges skipped so far, in order. Each holds a partial write that a Java server later repeated
-    /// in full, so no transaction is lost.
+    /// Returns the byte ranges skipped so far, in order. When a Java server's disk fills up, the server writes only
+    /// part of its buffer, and later appends the whole buffer again. The reader skips the partial copy, so no
+    /// transaction is lost.
     pub(crate) fn skipped(&self) -> &[Range<u64>] {
         &self.skipped
     }
@@ -283,8 +284,8 @@ impl LogFileReader {
         }
     }
 
-    /// Returns `FileEnd::Clean` if nothing follows `offset` except zeros and, optionally, zebu's batch trailer (the
-    /// flush mark).
+    /// Returns `FileEnd::Clean` if the log's data ends at `offset`. Only two things may follow: the trailer that zebu
+    /// writes after each batch of records, and zeros.
     fn clean_end(&self, offset: u64) -> Result<Option<FileEnd>, StoreError> {
         let data_end = self.end_of_data(offset)?;
         let mark = self.mark_before(data_end)?;
@@ -398,7 +399,8 @@ impl LogFileReader {
         Ok(None)
     }
 
-    /// Returns the body length if `bytes` looks like the start of a record that is newer than the last one read.
+    /// Checks whether `bytes` looks like the start of a record, and returns the record's body length if so. The
+    /// record's zxid must be higher than the last zxid read.
     fn plausible(&self, bytes: &[u8]) -> Option<usize> {
         let head = bytes.first_chunk::<{ PREFIX_BYTES + BODY_BYTES_MIN }>()?;
         let (checksum, len) = prefix(head);

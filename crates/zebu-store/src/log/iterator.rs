@@ -118,7 +118,7 @@ impl LogIterator {
         Ok(Self::new(disk, files, base, rules))
     }
 
-    /// Reads the transactions after `base` up to `last`. All of them must have been flushed.
+    /// Reads the transactions with `base < zxid <= last`. All of them must have been flushed.
     pub(crate) fn until(
         disk: Arc<dyn Disk>,
         mut files: Vec<LogFile>,
@@ -278,8 +278,8 @@ impl LogIterator {
         if zxid <= self.base {
             return Ok(Sequence::Skipped);
         }
-        // Allow gaps in the log up to `base`, the zxid after which the caller wants transactions. A snapshot received
-        // from a leader may contain transactions that the older log files lack.
+        // The caller wants only transactions newer than `base`, so ignore gaps up to that zxid. Such gaps can be
+        // legitimate: a snapshot received from a leader may contain transactions that the older log files lack.
         let before = self.last.map_or(self.base, |last| last.max(self.base));
         if follows(before, zxid) {
             Ok(Sequence::New)

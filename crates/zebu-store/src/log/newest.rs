@@ -17,8 +17,10 @@
 //!
 //! A Java server may remove the log file when its leader asks it to truncate, without updating `zebu.expected-log`.
 //! However, it accepts the leader's epoch first, so `acceptedEpoch` no longer matches the marker's second line and
-//! recovery ignores the marker. Early versions of zebu (format 1) remove log files that have no complete record, so
-//! `zebu.expected-log` is not written until the log file has one.
+//! recovery ignores the marker.
+//!
+//! `zebu.expected-log` is written only after the log file contains a complete record. The reason is that early versions
+//! of zebu (format 1) delete log files without complete records.
 
 use std::path::Path;
 
@@ -109,10 +111,10 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Updates the epoch in `zebu.expected-log` to match `acceptedEpoch`. Recovery ignores the marker while the two
-    /// differ, because a new leader may order a truncation that deletes the log file. Call this once the server has
-    /// synchronized with that leader: from then on, neither zebu nor a Java server truncates the log in this epoch. The
-    /// caller must sync the directory.
+    /// Copies the current value of `acceptedEpoch` into `zebu.expected-log`, so that recovery checks for the log file
+    /// again. The check is suspended when the server accepts a new epoch, because the new leader may order a truncation
+    /// that deletes the log file. Call this once the server has synchronized with its leader. From then on, neither
+    /// zebu nor a Java server truncates the log in this epoch. The caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {
@@ -166,9 +168,10 @@ impl Shared {
     /// Returns an error if the newest log file is missing and no snapshot contains its transactions, because
     /// acknowledged transactions are then lost. `base` is the zxid of the newest snapshot.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // A log file that starts at or before the snapshot's zxid is not required. The log switches to a new file after
-        // each snapshot, so the snapshot includes the old file's transactions. There is one possible exception: a batch
-        // that was being written when the snapshot began may add a few newer transactions to the old file.
+        // Accept a missing log file if it starts at or before the snapshot's zxid. The log switches to a new file after
+        // each snapshot, so the snapshot normally covers the whole old file. However, a batch that was being written
+        // when the snapshot began may have added a few newer transactions to the old file. This check does not detect
+        // their loss.
         let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
         match self.noted_log()?.filter(|first| !is_replaced(first)) {
             None => Ok(()),

@@ -28,8 +28,8 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
         // a crash could leave old records after the trailer, and the file would look damaged.
         file.sync_all()?;
         match file.write_at(&mark.encode(), offset) {
-            // The disk is full, so omit the flush mark (the trailer after the last record). A log is valid without one,
-            // and the server must still be able to start.
+            // A full disk must not prevent the server from starting. Omit the trailer after the last record, because a
+            // log is valid without it.
             Err(error) if is_out_of_space(&error) => file.set_len(offset)?,
             written => written?,
         }
@@ -47,7 +47,8 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
 pub(crate) fn make_writable(disk: &dyn Disk, reader: &LogFileReader) -> Result<(), StoreError> {
     match disk.open_writable(&reader.log().path) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => cut_out(disk, reader, &[]),
-        // Only a permission error needs the copy. Any other error will occur again when the caller writes to the file.
+        // Replacing the file fixes only permission errors. Ignore other errors here, because they will occur again when
+        // the caller writes to the file.
         _ => Ok(()),
     }
 }

@@ -15,7 +15,7 @@ pub struct LogRolls {
 }
 
 impl LogRolls {
-    /// Records the start of a snapshot that ends at transaction `last`.
+    /// Schedules a log rollover for a new snapshot. `last` is the last transaction in the snapshot.
     pub fn add_snapshot(&mut self, last: Zxid) {
         self.after.push(last);
     }

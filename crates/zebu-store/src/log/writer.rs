@@ -33,8 +33,8 @@ const BUFFER_BYTES_MAX: usize = 1 << 20;
 /// | 256 KiB | 112, 190 | 118, 260 | 141, 420 | 175, 570 |
 /// | 1 MiB | 115, 195 | 125, 200 | 142, 865 | 175, 945 |
 const ZERO_STEP_BYTES: u64 = 256 << 10;
-/// Size of the first zero-filled chunk in a log file. It is smaller than later chunks because the first write also has
-/// to wait for the file to be created.
+/// Size of the first zero-filled chunk in a log file. The first write is already slow, because it has to create the
+/// file. This chunk is smaller than later ones so that it adds little to that delay.
 const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
 
 /// Appends transactions to the end of the log.
@@ -146,8 +146,8 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Flushes and closes the file. The next append starts a new file. `LogRolls` decides when the server calls this
-    /// after a snapshot.
+    /// Flushes and closes the file. The next append starts a new file. The server calls this after each snapshot, at a
+    /// point chosen by `LogRolls`.
     ///
     /// # Errors
     /// Same as [`LogWriter::flush`].
@@ -246,8 +246,8 @@ impl LogWriter {
         self.poisoned(synced)
     }
 
-    /// Closes the file after a flush and removes the unused space at its end. The truncation need not be durable,
-    /// because a log may end with zeros.
+    /// Trims the unused space from the end of the file, and closes the file. The caller must flush first. The
+    /// truncation need not be durable, because a log may end with zeros.
     fn close(&mut self) -> Result<(), StoreError> {
         let Some(open) = self.open.take() else {
             return Ok(());

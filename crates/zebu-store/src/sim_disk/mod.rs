@@ -48,7 +48,8 @@ pub enum Tear {
     /// Any subset of the sectors can survive, because the operating system writes pages back in any order.
     #[default]
     Sectors,
-    /// Only the sectors that were written first survive, up to a random point.
+    /// Sectors reach the disk in the order in which they were written. A crash keeps the first N sectors, for a random
+    /// N.
     Prefix,
 }
 

@@ -26,7 +26,8 @@ pub(super) struct State {
     pub(super) capacity: Option<u64>,
     pub(super) operations: u64,
     pub(super) crashed: bool,
-    /// Whether an operation has failed since the server last restarted. Crashes do not count.
+    /// Whether an operation has failed with an I/O error or a full disk since the server last restarted. A simulated
+    /// crash does not set this flag.
     pub(super) failed: bool,
     random: Random,
     inodes: BTreeMap<u64, Inode>,
@@ -483,8 +484,8 @@ impl Change {
     }
 
     /// Extends a write to sector boundaries, because a disk writes only whole sectors. The extra bytes come from
-    /// `data`, the file's contents after the write. If a failed sync had discarded some of those bytes, they are
-    /// therefore written again.
+    /// `data`, the file's contents after the write. As a side effect, the write can restore neighboring bytes that a
+    /// failed sync had discarded.
     fn in_whole_sectors(self, data: &[u8]) -> Self {
         let Self::Write { offset, bytes } = self else {
             return self;

@@ -117,9 +117,10 @@ impl SnapshotWriter {
     /// Completes the snapshot like [`SnapshotWriter::finish`], and removes all other snapshots and the whole log.
     ///
     /// Used when a server receives its state from a leader. The server's old files belong to a different history, which
-    /// new transactions must never extend (ZOOKEEPER-2846). After a crash, the directory holds either the old history
-    /// or the new state. In the latter case, [`crate::EpochFile::Current`] holds the new state's epoch, unless it
-    /// already held a later one.
+    /// new transactions must never extend (ZOOKEEPER-2846).
+    ///
+    /// After a crash, the directory holds either the old history or the new state. If the new state survives,
+    /// [`crate::EpochFile::Current`] is at least the snapshot's epoch. Installing a snapshot never lowers it.
     ///
     /// No [`crate::LogWriter`] may exist during this call.
     ///

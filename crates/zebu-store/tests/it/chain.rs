@@ -31,7 +31,8 @@ fn a_missing_file_at_the_end_is_refused() {
         bench
     };
     let bench = written();
-    // The server follows a leader in a later epoch but logs no new transactions, so `log.6` is still required.
+    // An epoch change alone does not excuse a missing log file. Here the server joins epoch 3 and logs nothing more.
+    // `log.6` is still the newest log file, so recovery must notice when it is deleted.
     let store = bench.open();
     store.write_epoch(EpochFile::Accepted, Epoch(3)).unwrap();
     store.write_epoch(EpochFile::Current, Epoch(3)).unwrap();
@@ -49,8 +50,8 @@ fn a_missing_file_at_the_end_is_refused() {
     bench.remove("log.6");
     assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(9));
 
-    // The server has accepted a new leader's epoch. That leader may have ordered a Java server to truncate its log,
-    // which can delete a whole file. The missing log file is therefore not an error.
+    // Pretend that Java ZooKeeper ran on this directory and accepted a new leader's epoch. That leader may have ordered
+    // a log truncation, which can delete a whole file. The missing log file is therefore not an error.
     let bench = written();
     bench.put("acceptedEpoch", b"4");
     bench.remove("log.6");
@@ -96,9 +97,9 @@ fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
     };
     let error = unfinished(&[2 * EPOCH + 1, 2 * EPOCH + 2]).unwrap_err();
     assert!(matches!(error, StoreError::SnapshotLost { .. }), "{error}");
-    // An incomplete snapshot does not prove data loss in the next two cases. In the first, the log ends before the
-    // snapshot's zxid, so the server may have crashed before it stored the later transactions at all. In the second,
-    // the log covers the snapshot's zxid.
+    // In the next two cases, the incomplete snapshot does not prove data loss. In the first, the log ends before the
+    // snapshot's zxid, so the missing transactions may never have reached the disk. In the second, the log contains the
+    // snapshot's zxid.
     assert_eq!(unfinished(&[]).unwrap(), Zxid(3));
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }
@@ -175,7 +176,8 @@ fn only_snapshots_with_temporary_names_are_removed_if_they_are_incomplete() {
     }
 }
 
-/// Java ZooKeeper 3.9 logs a request that it could not decode as a failure, with the zxid of the previous transaction.
+/// When Java ZooKeeper 3.9 cannot decode a request, it logs an error record. That record reuses the zxid of the
+/// previous transaction.
 #[test]
 fn a_failure_that_repeats_the_previous_zxid_is_skipped() {
     let failure = |zxid| {
@@ -255,10 +257,10 @@ fn a_torn_tail_before_another_log_file_is_accepted_if_no_transaction_is_missing(
     }
 }
 
-/// A power failure loses two sectors of the last batch that zebu wrote, including the batch's trailer (the flush mark).
-/// A Java server stops reading at the gap, and continues in a new file. Zebu must remove the gap at its next startup,
-/// even if a newer snapshot makes that part of the log unnecessary. A later recovery may need that part again, after
-/// the snapshot is gone.
+/// A power failure leaves a gap in zebu's last batch of log records, and also loses the batch's trailer. A Java server
+/// then takes over: it reads up to the gap, and starts a new log file. At its next startup, zebu must truncate the old
+/// file at the gap. It must do so even if a snapshot covers that file, because a later recovery may have to manage
+/// without the snapshot.
 #[test]
 fn a_gap_in_the_last_batch_is_removed_after_a_java_server_has_continued() {
     for has_snapshot in [false, true] {
@@ -482,8 +484,9 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole[..len]);
         match bench.recover() {
             Ok((_, recovered)) => assert_eq!(recovered.snapshot, None, "{len} bytes"),
-            // Recovery recognizes a complete snapshot by the string `/` at its end. The node list ends with the same
-            // string, so a file truncated at that point looks complete. It then fails to load and counts as damaged.
+            // Recovery considers a snapshot complete if the file ends with the string `/`. The same string also ends
+            // the node list inside the file. A file truncated right after the node list therefore looks complete, fails
+            // to load, and counts as damaged.
             Err(error) => assert!(
                 matches!(error, StoreError::NoUsableSnapshot { .. }) && whole[..len].ends_with(b"\0\0\0\x01/"),
                 "{len} bytes: {error}"

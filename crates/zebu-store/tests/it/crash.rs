@@ -437,9 +437,9 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
         disk
     };
     let install = |disk: &SimDisk| install_snapshot(&open(disk)?, new, 3);
-    // Each case starts the server three times, and schedules one fault per start. The first start installs a snapshot,
-    // and gets an I/O error at or just after the snapshot's rename. The other two starts only open the store. Their
-    // faults, an I/O error and a power failure, trigger only if opening takes more disk operations than usual.
+    // Each case starts the server three times. The first start installs a snapshot, and gets an I/O error at or just
+    // after the snapshot's rename. The other two starts only open the store. If opening does any extra disk work after
+    // the failed installation, that work is interrupted too: first by an I/O error, then by a power failure.
     let operations =
         (3..6).flat_map(|first| (0..4).flat_map(move |second| (0..5).map(move |third| (first, second, third))));
     for (first, second, third) in operations {

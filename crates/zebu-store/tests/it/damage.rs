@@ -115,8 +115,8 @@ fn a_truncated_file_yields_its_complete_records() {
             let (seen, recovered) = bench.recover().unwrap_or_else(|error| panic!("{len} bytes: {error}"));
             let left = if len < HEADER { 0 } else { record_at(len) - 1 };
             check_prefix(&seen, left);
-            // The checksum field begins with four zero bytes. If the file is truncated within these bytes, they look
-            // like preallocated space, so nothing is reported as removed.
+            // A record begins with four zero bytes, which belong to its checksum field. If the file ends within these
+            // bytes, recovery takes them for preallocated space and does not report an incomplete write.
             let whole = left > 0 && len - start(left + 1) <= 4;
             assert_eq!(recovered.cuts.len(), usize::from(!whole), "{len} bytes");
             assert_eq!(bench.exists(&name), left > 0, "{len} bytes");
@@ -147,7 +147,7 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
                 // Recovery must fail, because an interrupted write cannot explain these zeros. Either complete records
-                // follow them, or the last batch's trailer (the flush mark) shows that they are in an earlier batch.
+                // follow the zeros, or the trailer of the last batch shows that the zeros lie in an earlier batch.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
                 assert_eq!(damage.after.is_none(), nothing_follows);
@@ -241,9 +241,9 @@ fn an_unknown_transaction_with_a_correct_checksum_is_refused() {
     assert_eq!(bench.damage().problem, LogProblem::NoTransaction);
 }
 
-/// Creates a log of transactions 1 to 6, written by a Java server whose disk filled up. `before` is the last
-/// transaction written normally, and `room` is the number of bytes that still fit. The remaining transactions appear
-/// twice: first cut short, then in full.
+/// Creates a log of transactions 1 to 6, as written by a Java server whose disk filled up. The transactions up to
+/// `before` are written normally. Of the remaining ones, only the first `room` bytes fit on the disk. The server then
+/// retries, and appends all the remaining transactions after this partial write.
 fn with_partial_write(before: i64, room: usize) -> Bench {
     let (bench, name) = java();
     bench.change(&name, |bytes| {

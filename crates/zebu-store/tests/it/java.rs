@@ -11,8 +11,8 @@ use crate::support::{Seen, open, options, recover};
 
 const LAST_OF_FIRST_RUN: i64 = 0x1e;
 const RELEASES: [&str; 2] = ["3.8.0", "3.9.4"];
-/// Older ZooKeeper releases, for which there is test data with default settings only. ZooKeeper 3.6 was the first to
-/// write a digest into snapshots.
+/// Older ZooKeeper releases. Their test data covers only the default settings. ZooKeeper 3.6 was the first to write a
+/// digest into snapshots.
 const OLDER_RELEASES: [&str; 3] = ["3.5.10", "3.6.4", "3.7.2"];
 const VARIANTS: [&str; 4] = ["plain", "nodigest", "gz", "snappy"];
 

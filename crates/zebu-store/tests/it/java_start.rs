@@ -59,8 +59,8 @@ fn append(store: &Store, after: Zxid, parts: &[(u32, std::ops::RangeInclusive<i6
 struct DiskWork {
     name: &'static str,
     run: fn(&Store) -> Result<(), StoreError>,
-    /// Returns whether a recovered state is acceptable. Must be true no matter where the disk operation was
-    /// interrupted.
+    /// Returns whether a recovered state is acceptable. The test interrupts `run` at different points, and every
+    /// resulting state must pass this check.
     is_valid: fn(ServerState) -> bool,
 }
 
@@ -98,9 +98,9 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The current epoch must match the last transaction's epoch. There is one exception: the server may have
-            // saved the next epoch, but not yet logged any transaction from it. Even then, the current epoch must stay
-            // below the new leader's epoch, which is 7.
+            // The learner saves each epoch before it logs that epoch's transactions. `currentEpoch` must therefore
+            // match the last transaction, unless the interruption came between these two steps. It must never reach 7,
+            // the new leader's epoch.
             is_valid: |state| {
                 let epoch = state.last.epoch();
                 let has_begun = epoch == state.current;

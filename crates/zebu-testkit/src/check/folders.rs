@@ -8,12 +8,13 @@ use crate::client::code;
 use crate::history::{Answer, Outcome, Request};
 use crate::load::worker::number;
 
-/// Paths of the nodes that requests wrote to. The server chooses the names of sequential nodes, so the checker takes
-/// each name from the reply to the create. If that reply was lost, it takes the name from a later child list.
+/// Maps each write request to the path of the node that it affects. The server chooses the name of a sequential node,
+/// so the checker takes that name from the server's reply. If the reply was lost, the checker takes the name from a
+/// later child list.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
-    /// Full path of each sequential node. The key identifies the create request: its index in the history, and its
-    /// position within a multi.
+    /// Maps each request that created a sequential node to the node's full path. A request is identified by its index
+    /// in the history and its position within a multi.
     sequential: BTreeMap<(usize, usize), String>,
 }
 
@@ -100,7 +101,8 @@ pub(super) fn paths(history: &mut History<'_>) -> Paths {
     paths
 }
 
-/// A change to the children of a parent node (called a "folder" here), or a reply that reveals something about them.
+/// An event that concerns the children of one parent node, called a "folder" here. It is either a write, such as
+/// creating a child, or an observation, such as listing the children.
 enum Change<'a> {
     Made(&'a str),
     Gone(&'a str),
@@ -114,8 +116,8 @@ enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// Returns the sort order for entries with the same zxid: first the parent node's deletion, then changes to its
-    /// children, then child lists and refused deletes.
+    /// Returns a sort key for events that have the same zxid. The deletion of the parent node comes first, and changes
+    /// to its children come next. Events that only observe the children come last.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -133,9 +135,10 @@ struct Folder<'a> {
     open_creates: i64,
 }
 
-/// Compares each child list that a client read with the children known to exist at that zxid. An unexpected or missing
-/// child is not necessarily a violation, because an unanswered request may explain it. The child's presence or absence
-/// is therefore added to `lives`, which later checks each node's history.
+/// Compares each child list that a client read with the children known to exist at that zxid. An extra or missing child
+/// is not necessarily a violation, because an unanswered request may have created or deleted it. This function
+/// therefore only records the difference in `lives`. A later check of the child's own history decides whether it is a
+/// violation.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -224,7 +227,8 @@ struct Walk<'a, 'b> {
     /// Number of children known to have been created so far. This is also the sequence number of the next sequential
     /// child.
     created: i64,
-    /// Number of unanswered creates that may have been executed but are not included in `created`.
+    /// Number of create requests that got no reply, and so may or may not have added a child. Once such a child is
+    /// known to have been created, it is counted in `created` instead.
     open_creates: i64,
     found: &'a mut Vec<String>,
 }
@@ -302,8 +306,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks the total number of child creations that a reply implies, given as `created`. The total must include all
-    /// known creates. Any excess must be explained by unanswered create requests.
+    /// Checks a reply which shows that `created` children have been created so far. That number must be at least the
+    /// number of known creates. It may be higher only if unanswered create requests can account for the difference.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

@@ -80,8 +80,9 @@ pub(super) struct Event {
     what: What,
 }
 
-/// A fact that a reply reveals about a node. Facts with the same zxid are sorted in this order: the preconditions of
-/// the write with that zxid, the effects of that write, and what other requests observed.
+/// A fact about a node that the checker learns from a reply, such as "the node was created" or "the node did not
+/// exist". Several facts can have the same zxid. They are then sorted with version checks first, writes second, and
+/// observations such as reads last.
 #[derive(Clone, Debug, PartialEq)]
 enum What {
     /// A version check in a multi succeeded, so the node existed with this version before the multi ran. Version −1
@@ -382,7 +383,7 @@ fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     })
 }
 
-/// Tracks a node's state while the checker goes through the facts about it in zxid order.
+/// Replays the writes and reads of one node in zxid order, and tracks the state that the node should have.
 struct Life<'a, 'b> {
     path: &'a str,
     history: &'a mut History<'b>,
@@ -518,9 +519,9 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // The read must match the known state exactly. An unanswered write cannot explain a mismatch here. Each write
-        // stores unique data, so `resolve` has already matched this read to its write and added that write to the known
-        // state.
+        // The read must match the replayed state exactly, even if some writes got no reply. Each write stores unique
+        // data, so the data in this read identifies the write. An earlier pass (`resolve`) has already added that write
+        // to the replay.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -630,9 +631,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain a version that went backwards: an unanswered delete and an unanswered create may have replaced
-    /// the node, which resets its version to 0. The version must end up lower than `below`. Each unanswered request can
-    /// explain only one observation, so both are used up. Returns `false` if there is no such pair of requests.
+    /// Tries to explain why the node's version went down to less than `below`. A delete and a create that both got no
+    /// reply may have replaced the node, which resets its version to 0. Returns whether such a pair of requests exists.
+    /// If so, marks both as used, so that they cannot explain anything else.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -645,9 +646,9 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Raises the node's tracked version to `version`, or does nothing if `version` is −1. Each increment uses up one
-    /// unanswered `setData` request. Reports a violation if there are too few such requests, or if the tracked version
-    /// is already higher.
+    /// Raises the node's expected version to `version`, or does nothing if `version` is −1. The increase must come from
+    /// `setData` requests that got no reply: going from 3 to 5 takes two of them. Each request counts only once.
+    /// Reports a violation if there are too few, or if the expected version is already higher.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;
@@ -723,7 +724,8 @@ impl Life<'_, '_> {
 }
 
 impl State {
-    /// Returns the state of a node whose create request was not answered and whose data was never read.
+    /// Returns the state of a new node whose data and zxids are unknown. Used when the checker infers that a create
+    /// request succeeded, although no client got its reply or read its data.
     fn unseen() -> Self {
         Self {
             czxid: None,

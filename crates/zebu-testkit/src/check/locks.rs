@@ -10,7 +10,7 @@ use crate::load::worker::{LOCK, LOCKED, number};
 /// The range of zxids during which a session held the lock through one of its nodes in the lock queue.
 #[derive(Clone, Debug)]
 struct Hold {
-    /// Zxid of the first read of the lock queue that showed this node with the lowest sequence number.
+    /// Zxid at which the session first saw its own node at the head of the lock queue.
     from: i64,
     /// The last zxid at which the node is known to have existed.
     to: i64,

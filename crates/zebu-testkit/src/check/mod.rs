@@ -138,8 +138,8 @@ struct Session {
     lives_until_ns: u64,
     /// Send time of an unanswered request to close the session.
     closing_ns: Option<u64>,
-    /// Lowest zxid by which the session is known to have ended, because a client saw that one of its ephemeral nodes
-    /// was gone.
+    /// Earliest zxid at which a client found one of the session's ephemeral nodes missing, with no delete request to
+    /// explain it. The session must have ended by then.
     gone_at: Option<i64>,
     /// Highest zxid at which one of the session's nodes is known to have existed.
     shown_at: i64,

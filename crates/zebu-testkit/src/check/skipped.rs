@@ -24,7 +24,8 @@ struct Count {
 }
 
 impl Count {
-    /// Returns the minimum value of the counter at `zxid`: the number of writes known to have been executed by then.
+    /// Returns how many of these writes are known to have been executed by `zxid`. The node's data version, or its
+    /// count of created children, must be at least this high.
     fn until(&self, zxid: i64) -> i64 {
         let is_past = |other: &&i64| **other <= zxid;
         let count = self.done.iter().filter(is_past).count() + self.due.iter().filter(is_past).count();
@@ -32,9 +33,9 @@ impl Count {
     }
 }
 
-/// Checks that each node's data version and its count of created children are high enough. They must include every
-/// write known to have been executed. They must also include every unanswered write that was followed by an executed
-/// write on the same connection.
+/// Checks that the servers did not skip any write. A node's data version must be at least the number of executed
+/// `setData` requests. Likewise, its count of created children must be at least the number of executed creates. A write
+/// that got no reply counts as executed if a later write on the same connection was executed.
 pub(super) fn check(history: &mut History<'_>) {
     let records = history.records;
     let lasting = Lasting::new(history);

@@ -47,7 +47,7 @@ pub struct Stat {
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of children created and deleted so far.
+    /// Number of changes to the child list. Each creation and each deletion of a child adds one.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,

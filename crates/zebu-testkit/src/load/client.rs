@@ -36,8 +36,8 @@ pub struct Habits {
     pub must_answer: bool,
     /// Maximum pause between the client's steps.
     pub think: Duration,
-    /// Maximum number of requests in flight. If it is 1, the client usually waits for each reply before it sends the
-    /// next request.
+    /// Maximum size of the batches of random requests that the client sends without waiting for replies. A value of 1
+    /// turns these batches off. The client still pipelines a few specific sequences, such as a sync followed by a read.
     pub in_flight: u64,
     /// Maximum number of padding bytes that the client appends to the node data it writes.
     pub filling: u64,
@@ -388,7 +388,8 @@ impl Client {
             let xid = connection.session.queue(&op);
             sendings.push((request, op, xid, watch));
         }
-        // Ignore write errors, because some requests may still have been sent and answered.
+        // Even if the write fails, the first few requests may have reached the server. Ignore the error and try to read
+        // their replies.
         let _ = connection.session.flush();
         let mut broken = false;
         let mut outcomes = Vec::new();

@@ -30,7 +30,8 @@ pub const PROPERTIES: [(&str, &str); 2] = [
 
 /// Top-level nodes under which clients create their nodes. [`LOCKED`] is also listed, although it never has children.
 const FOLDERS: [&str; 7] = [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN];
-/// Clients that read a server's entire tree get ids above this number.
+/// Base id for the extra clients that read a server's entire tree. It keeps their ids apart from those of the regular
+/// clients, which start at 1.
 const READERS: u32 = 1000;
 /// Maximum number of requests in flight per reader.
 const AT_ONCE: usize = 60;
@@ -109,7 +110,7 @@ impl Progress<'_> {
 }
 
 impl Load {
-    /// Creates the nodes that all clients need. Also creates one client for each set of client settings in `habits`.
+    /// Creates the clients, and the nodes that they all need. Each entry in `habits` holds the settings for one client.
     ///
     /// # Errors
     /// If the nodes cannot be created.

@@ -255,8 +255,8 @@ impl Worker {
         create
     }
 
-    /// Returns a random request for a node below [`OWN`], or for one of the node's children. Servers must accept some
-    /// of these requests and refuse others.
+    /// Returns a random request for a node below [`OWN`], or for one of that node's children. The request is not always
+    /// valid. For example, it may carry an outdated version, in which case the server must refuse it.
     fn own(&mut self) -> Request {
         if self.own.len() >= OWN_MAX
             && let Some(path) = self.own.pop()

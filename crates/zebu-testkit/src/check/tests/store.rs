@@ -219,8 +219,8 @@ struct World {
     states: Vec<State>,
     /// For each simulated server, the index in `states` of the state that it has reached.
     applied: [usize; SERVERS],
-    /// `lost` sets the normal loss rate: a value of 40 drops about one reply in 40. During a storm (a burst of losses),
-    /// half of all replies are dropped. `storm` is the number of steps left in the current storm.
+    /// Normal loss rate: a value of 40 drops about one reply in 40. During a burst of losses, half of all replies are
+    /// dropped instead. The next field, `storm`, counts the steps left in the current burst.
     lost: u64,
     storm: u32,
 }
@@ -402,7 +402,7 @@ impl Client {
     }
 
     fn finish(&mut self, world: &mut World, sent_ns: u64, request: &Request, lost: bool) -> Outcome {
-        // If `lost` is set, either the request or the reply is lost. A lost request is never executed.
+        // With `lost` set, the client gets no reply. Choose at random whether the server executed the request anyway.
         let mut outcome = Outcome::Unknown;
         if !lost || world.random.once_in(2) {
             outcome = self.carry_out(world, request);
