@@ -422,7 +422,9 @@ fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
 /// If the snapshot and log directories are separate, syncing one does not sync the other. The old log must not be
 /// removed until the snapshot that replaces it is durable.
 #[test]
-fn two_failed_installations_and_a_power_failure_lose_no_history() {
+fn failed_installation_and_two_failed_recoveries_lose_no_history() {
+    /// More than the number of disk operations in any recovery of this test.
+    const RECOVERY_OPERATIONS: u64 = 10;
     let apart = StoreOptions {
         log_dir: "/logs".into(),
         ..options()
@@ -436,32 +438,45 @@ fn two_failed_installations_and_a_power_failure_lose_no_history() {
         write_log(&store, 0, 1..=old);
         disk
     };
-    let install = |disk: &SimDisk| install_snapshot(&open(disk)?, new, 3);
-    // Each case starts the server three times. The first start installs a snapshot, and gets an I/O error at or just
-    // after the snapshot's rename. The other two starts only open the store. If opening does any extra disk work after
-    // the failed installation, that work is interrupted too: first by an I/O error, then by a power failure.
-    let operations =
-        (3..6).flat_map(|first| (0..4).flat_map(move |second| (0..5).map(move |third| (first, second, third))));
-    for (first, second, third) in operations {
-        for seed in 0..60 {
-            let disk = prepare(seed);
-            disk.kill();
-            let start = disk.operations();
-            drop(open(&disk).unwrap());
-            let opening = disk.operations() - start;
-            disk.fail_at(disk.operations() + opening + first, Fault::Error);
-            let _ = install(&disk);
-            for (operation, fault) in [(second, Fault::Error), (third, Fault::Crash)] {
-                disk.kill();
-                disk.fail_at(disk.operations() + opening + operation, fault);
-                let _ = open(&disk);
+    // Restarts the process and runs `step` with a fault at its `operation`-th disk operation. Returns whether `step`
+    // failed.
+    let fails = |disk: &SimDisk, operation, fault, step: &dyn Fn(&Store) -> Result<(), StoreError>| {
+        disk.kill();
+        let store = open(disk).unwrap();
+        disk.fail_at(disk.operations() + operation, fault);
+        let result = step(&store);
+        disk.fail_at(u64::MAX, fault);
+        result.is_err()
+    };
+    let install = |store: &Store| install_snapshot(store, new, 3);
+    let start = |store: &Store| recover(store).map(drop);
+    // Every operation of the installation fails in turn. The next start then gets an I/O error, and the start after
+    // that a power failure, again at every operation.
+    let steps = (0..).take_while(|operation| fails(&prepare(0), *operation, Fault::Error, &install));
+    let mut cases_with_three_faults = 0;
+    for first in steps {
+        for (second, third) in
+            (0..RECOVERY_OPERATIONS).flat_map(|second| (0..RECOVERY_OPERATIONS).map(move |third| (second, third)))
+        {
+            for seed in 0..12 {
+                let context = format!("operations {first}, {second} and {third}, seed {seed}");
+                let disk = prepare(seed);
+                assert!(fails(&disk, first, Fault::Error, &install), "{context}");
+                let has_error = fails(&disk, second, Fault::Error, &start);
+                let has_crashed = fails(&disk, third, Fault::Crash, &start);
+                let last_tried = RECOVERY_OPERATIONS - 1;
+                let is_longer = has_error && second == last_tried || has_crashed && third == last_tried;
+                assert!(!is_longer, "{context}: raise RECOVERY_OPERATIONS");
+                cases_with_three_faults += u32::from(has_error && has_crashed);
+                disk.restart();
+                let (_, recovered) =
+                    recover(&open(&disk).unwrap()).unwrap_or_else(|error| panic!("{context}: {error}"));
+                let last = recovered.last_zxid.0;
+                assert!(last == old || last == new, "{context}: {last}");
             }
-            disk.restart();
-            let (_, recovered) = recover(&open(&disk).unwrap()).unwrap();
-            let last = recovered.last_zxid.0;
-            assert!(last == old || last == new, "{first}, {second}, {third}, {seed}: {last}");
         }
     }
+    assert!(cases_with_three_faults > 0, "the faults must hit the recoveries");
 }
 
 /// Java ZooKeeper does not sync its snapshots, so truncation must sync the snapshot that it keeps before it removes
