@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use crate::exit_codes::{self, Failure};
 use crate::shell::client::{Server, Servers};
 use crate::shell::protection::ProtectionOptions;
-use crate::status::{Ask, ask_with};
+use crate::status::Ask;
 
 /// Ports to query if no address is given: the default admin port and the default client port.
 const DEFAULT_PORTS: [u16; 2] = [8080, 2181];
@@ -122,7 +122,7 @@ impl Health {
     }
 
     fn answer(&self) -> Result<String, Failure> {
-        let ask = ask_with(&self.protection, self.timeout)?;
+        let ask = Ask::without_login(&self.protection, self.timeout)?;
         let servers = match &self.server {
             Some(text) => {
                 let named = Servers::parse(text)?;

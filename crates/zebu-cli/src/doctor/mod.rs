@@ -23,7 +23,7 @@ use crate::exit_codes;
 use crate::options::{Defines, ReportOptions};
 use crate::shell::client::{Server, Servers};
 use crate::shell::protection::ProtectionOptions;
-use crate::status::{ask_with, verdict};
+use crate::status::{Ask, verdict};
 use finding::{Findings, Severity};
 use members::Members;
 
@@ -97,7 +97,7 @@ impl Doctor {
 
     fn examine(&self) -> Result<Findings, String> {
         let (file, named) = subjects(&self.subjects)?;
-        let ask = ask_with(&self.protection, self.timeout).map_err(|error| error.to_string())?;
+        let ask = Ask::without_login(&self.protection, self.timeout).map_err(|error| error.to_string())?;
         let mut findings = Findings::default();
         let config = file.and_then(|file| self.configuration(&file, &mut findings));
         if let Some(config) = &config {

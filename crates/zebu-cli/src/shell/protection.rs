@@ -169,18 +169,18 @@ impl ProtectionOptions {
             };
         }
         let mut settings = java.tls()?;
-        let trust_store = store(
+        settings.trust_store = store(
+            settings.trust_store,
             self.trust_store.as_deref(),
             self.trust_store_password_file.as_deref(),
             "ZEBU_TRUST_STORE_PASSWORD",
         );
-        let key_store = store(
+        settings.key_store = store(
+            settings.key_store,
             self.key_store.as_deref(),
             self.key_store_password_file.as_deref(),
             "ZEBU_KEY_STORE_PASSWORD",
         );
-        settings.trust_store = trust_store.or(settings.trust_store);
-        settings.key_store = key_store.or(settings.key_store);
         if self.no_host_name_check {
             settings.host_names.of_servers = Mismatch::Ignored;
         }
@@ -257,18 +257,26 @@ impl ProtectionOptions {
     }
 }
 
-/// Returns the settings for opening the key store or trust store at `path`. The password comes from `password_file` if
-/// that is given. Otherwise it comes from the environment variable whose name is `password`.
-fn store(path: Option<&Path>, password_file: Option<&Path>, password: &str) -> Option<StoreFile> {
-    Some(StoreFile {
-        path: path?.to_owned(),
+/// Returns the settings of a key store or trust store. The command-line options `path` and `password_file` override the
+/// Java client settings in `from_java`. If neither source provides a password, it is read from `password_variable`.
+fn store(
+    from_java: Option<StoreFile>,
+    path: Option<&Path>,
+    password_file: Option<&Path>,
+    password_variable: &str,
+) -> Option<StoreFile> {
+    let from_options = path.map(|path| StoreFile {
+        path: path.to_owned(),
         format: None,
-        password: match (password_file, variable(password)) {
-            (Some(path), _) => Password::File(path.to_owned()),
-            (None, Some(password)) => Password::Given(password),
-            (None, None) => Password::None,
-        },
-    })
+        password: Password::None,
+    });
+    let mut store = from_options.or(from_java)?;
+    if let Some(file) = password_file {
+        store.password = Password::File(file.to_owned());
+    } else if store.password == Password::None {
+        store.password = variable(password_variable).map_or(Password::None, Password::Given);
+    }
+    Some(store)
 }
 
 fn variable(name: &str) -> Option<Secret> {

@@ -68,7 +68,7 @@ impl Status {
     pub(crate) fn run(&self) -> ExitCode {
         let ready = self
             .parse_servers()
-            .and_then(|servers| Ok((servers, ask_with(&self.protection, self.timeout)?)));
+            .and_then(|servers| Ok((servers, Ask::with_login(&self.protection, self.timeout)?)));
         let (servers, ask) = match ready {
             Ok(ready) => ready,
             Err(failure) => {
@@ -107,15 +107,24 @@ impl Status {
     }
 }
 
-/// Reads keys, certificates and passwords. `timeout_ms` is the time limit for each answer.
-pub(crate) fn ask_with(options: &ProtectionOptions, timeout_ms: u32) -> Result<Ask, ProtectionError> {
-    Ok(Ask {
-        protection: options.protection(&options.java_properties()?)?,
-        within: Duration::from_millis(timeout_ms.into()),
-    })
-}
-
 impl Ask {
+    /// Prepares for queries that may open a session: reads keys, certificates and passwords, and logs in to Kerberos if
+    /// it is configured. `timeout_ms` is the time limit for each answer.
+    fn with_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
+        Ok(Self {
+            protection: options.protection(&options.java_properties()?)?,
+            within: Duration::from_millis(timeout_ms.into()),
+        })
+    }
+
+    /// Prepares for four-letter words and HTTP requests. These need no login, so they work even if Kerberos is down.
+    pub(crate) fn without_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
+        Ok(Self {
+            protection: options.without_login()?,
+            within: Duration::from_millis(timeout_ms.into()),
+        })
+    }
+
     /// Queries the named servers and the other members of their ensemble, and checks the responses.
     fn check_ensemble(&self, named: &[Server]) -> Report {
         let mut seen = self.query_all(named);

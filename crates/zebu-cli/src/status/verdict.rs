@@ -134,7 +134,7 @@ fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: 
         verdict.members(list, seen);
         verdict.lists(seen);
         if let Some((leader, served)) = leader(seen) {
-            verdict.synchronization(list, seen, (leader, served), target.unwrap_or(served.zxid));
+            verdict.synchronization(list, seen, leader, target.unwrap_or(served.zxid));
         }
     }
     verdict.trees(seen);
@@ -326,8 +326,7 @@ impl Verdict {
         }
     }
 
-    fn synchronization(&mut self, list: &QuorumConfig, seen: &[Seen], leader: (&Seen, &Served), target: Zxid) {
-        let (leader, led) = leader;
+    fn synchronization(&mut self, list: &QuorumConfig, seen: &[Seen], leader: &Seen, target: Zxid) {
         for (index, one) in seen.iter().enumerate() {
             let Ok(served) = &one.served else { continue };
             let is_other = member_of(list, seen, index).is_none() && !is_nameless(one);
@@ -362,9 +361,6 @@ impl Verdict {
                 "{} does not report how many followers are synchronized; only the applied transactions were compared",
                 leader.server
             )),
-        }
-        if led.mode != Mode::Leader {
-            self.note(format!("{} no longer leads", leader.server));
         }
     }
 

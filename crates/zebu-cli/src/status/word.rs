@@ -2,7 +2,6 @@
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Args;
 
@@ -62,10 +61,7 @@ impl Word {
             let text = format!("{}: name exactly one server", self.server);
             return Err(Failure::of_arguments(text));
         };
-        let ask = Ask {
-            protection: self.protection.without_login()?,
-            within: Duration::from_millis(self.timeout.into()),
-        };
+        let ask = Ask::without_login(&self.protection, self.timeout)?;
         // If a TLS port receives a command in plain text, it may wait for more bytes, or close the connection.
         let hint = match ask.protection.tls {
             None => ". A port for TLS needs --trust-store",

@@ -296,6 +296,24 @@ fn passwords_come_from_files_and_variables() {
         &[(variable, "changeit")],
         "was not issued by an authority in the trust store",
     );
+
+    // The password options also apply to a store that is named in the settings of a Java client.
+    let settings = authority.file("client.properties");
+    fs::write(&settings, format!("zookeeper.ssl.trustStore.location={store}\n")).unwrap();
+    fs::write(&password, "changeit\n").unwrap();
+    let options = ["shell", "-s", &secure, "--tls", "--client-configuration", &settings];
+    let is_opened = "was not issued by an authority in the trust store";
+    fails(
+        &[&options[..], &["ls", "/"]].concat(),
+        &[(variable, "changeit")],
+        is_opened,
+    );
+    let from_file = ["--trust-store-password-file", &password, "ls", "/"];
+    fails(&[&options[..], &from_file].concat(), &[(variable, "wrong")], is_opened);
+
+    // A health probe opens no session, so it must not depend on a login.
+    let health = zebu(&["health", "ready", &plain, "--user", "bob"], &[]);
+    assert!(health.status.success(), "{health:?}");
 }
 
 #[test]
