@@ -47,11 +47,11 @@ pub(crate) struct Krb5Conf {
     /// Path to the configuration file, for error messages.
     path: PathBuf,
     default_realm: Option<String>,
-    clock_skew: Duration,
+    clock_skew: Option<Duration>,
     /// Each realm's KDCs as `host` or `host:port`, in file order.
     kdcs: BTreeMap<String, Vec<String>>,
     /// Whether to look up a realm's KDCs in DNS if `krb5.conf` lists none.
-    looks_up_kdcs: bool,
+    looks_up_kdcs: Option<bool>,
     /// Maps host names and domain names (with a leading dot) to realms.
     domains: BTreeMap<String, String>,
 }
@@ -101,8 +101,8 @@ impl Krb5Conf {
     #[cfg(test)]
     pub(super) fn parse(path: &Path, text: &str) -> Result<Self, KerberosError> {
         let mut config = Self::empty(path);
-        config.looks_up_kdcs = false;
         config.read_text(path, text, MAX_DEPTH)?;
+        config.looks_up_kdcs.get_or_insert(false);
         Ok(config)
     }
 
@@ -110,9 +110,9 @@ impl Krb5Conf {
         Self {
             path: path.to_owned(),
             default_realm: None,
-            clock_skew: CLOCK_SKEW,
+            clock_skew: None,
             kdcs: BTreeMap::new(),
-            looks_up_kdcs: true,
+            looks_up_kdcs: None,
             domains: BTreeMap::new(),
         }
     }
@@ -125,8 +125,8 @@ impl Krb5Conf {
 
     /// Returns the maximum clock skew allowed between clients, servers and KDCs.
     #[must_use]
-    pub(crate) const fn clock_skew(&self) -> Duration {
-        self.clock_skew
+    pub(crate) fn clock_skew(&self) -> Duration {
+        self.clock_skew.unwrap_or(CLOCK_SKEW)
     }
 
     /// Returns the path to the configuration file.
@@ -140,8 +140,8 @@ impl Krb5Conf {
     }
 
     /// Returns whether to look up a realm's KDCs in DNS if `krb5.conf` lists none (`dns_lookup_kdc`).
-    pub(super) const fn looks_up_kdcs(&self) -> bool {
-        self.looks_up_kdcs
+    pub(super) fn looks_up_kdcs(&self) -> bool {
+        self.looks_up_kdcs.unwrap_or(true)
     }
 
     /// Returns the realm that `[domain_realm]` assigns to a host. An entry for the host itself takes precedence,
@@ -225,18 +225,20 @@ impl Krb5Conf {
         Ok(())
     }
 
-    /// Stores one setting. Returns `None` if the value is invalid. A setting may be repeated. For `default_realm` and
-    /// `[domain_realm]` entries, the first value wins, as in MIT's library. For `clockskew` and `dns_lookup_kdc`, the
-    /// last value wins. Each `kdc` line adds a KDC.
+    /// Stores one setting. Returns `None` if the value is invalid. If a setting is repeated, the first value wins, as in
+    /// MIT Kerberos. The exception is `kdc`: each such line adds a KDC.
     fn set(&mut self, place: &[&str], name: &str, value: &str) -> Option<()> {
         match (place, name) {
             (["libdefaults"], "default_realm") => {
                 self.default_realm.get_or_insert_with(|| value.to_owned());
             }
-            (["libdefaults"], "clockskew") => self.clock_skew = seconds(value)?,
+            (["libdefaults"], "clockskew") => {
+                self.clock_skew.get_or_insert(seconds(value)?);
+            }
             (["libdefaults"], "dns_lookup_kdc") => {
                 let off = ["false", "no", "n", "f", "0", "off", "nil"];
-                self.looks_up_kdcs = !off.iter().any(|word| value.eq_ignore_ascii_case(word));
+                let is_off = off.iter().any(|word| value.eq_ignore_ascii_case(word));
+                self.looks_up_kdcs.get_or_insert(!is_off);
             }
             (["realms", realm], "kdc") => self.kdcs.entry((*realm).to_owned()).or_default().push(value.to_owned()),
             (["domain_realm"], domain) => {
@@ -324,6 +326,12 @@ mod tests {
         assert_eq!(config.kdcs("HOME"), ["kdc1.example.com", "kdc2.example.com:750"]);
         assert_eq!(config.kdcs("OTHER"), ["[::1]:88"]);
         assert!(config.kdcs("home").is_empty());
+    }
+
+    #[test]
+    fn first_value_of_a_repeated_setting_wins() {
+        let later = "[libdefaults]\ndefault_realm = OTHER\nclockskew = 1\ndns_lookup_kdc = true\n";
+        assert_eq!(parse(&format!("{TEXT}{later}")).unwrap(), parse(TEXT).unwrap());
     }
 
     #[test]
