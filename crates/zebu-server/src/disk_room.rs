@@ -11,6 +11,9 @@ use std::time::Duration;
 
 use crate::config::Config;
 
+/// Placeholder for a directory's free space until the first successful measurement.
+const NOT_MEASURED: u64 = u64::MAX;
+
 /// Maximum default reserve, in bytes. Even a fast disk needs a few seconds to write this much data.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 /// Interval between measurements while there is plenty of free space.
@@ -55,7 +58,7 @@ impl DiskRoom {
         let place = |dir| Place {
             dir,
             configured,
-            free: AtomicU64::new(u64::MAX),
+            free: AtomicU64::new(NOT_MEASURED),
             reserve: AtomicU64::new(0),
         };
         Self {
@@ -74,9 +77,13 @@ impl DiskRoom {
     }
 
     /// Returns the free space in the server's directories, in bytes. If they are on different disks, returns the
-    /// smaller value. `None` if the free space is not measured.
+    /// smaller value. Returns `None` if measuring is turned off or has not succeeded yet.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        self.places.iter().map(Place::free).min()
+        self.places
+            .iter()
+            .map(Place::free)
+            .min()
+            .filter(|free| *free != NOT_MEASURED)
     }
 
     /// Returns a warning for operators if a disk has less free space than its reserve.

@@ -46,8 +46,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
         "ephemerals": ephemerals,
         "dataBytes": data_bytes,
         "zxid": zxid.to_string(),
-        // Leave out the free space until it has been measured. The value is `u64::MAX` until then.
-        "freeBytes": shared.disk_room.free_bytes().filter(|free| *free < u64::MAX),
+        "freeBytes": shared.disk_room.free_bytes(),
         "warning": shared.disk_room.warning(),
     })
 }
