@@ -340,9 +340,9 @@ fn describe(head: &str, content: &[u8]) -> Answer {
         Err(_) => {
             let text = String::from_utf8_lossy(content);
             match text.contains("<html>") {
-                true => lines.insert("a page".to_owned()),
-                false => text.lines().all(|line| lines.insert(line.to_owned())),
-            };
+                true => lines.extend(["a page".to_owned()]),
+                false => lines.extend(text.lines().map(str::to_owned)),
+            }
         }
     }
     lines
