@@ -71,16 +71,6 @@ pub fn event_parent(path: &str) -> &str {
     }
 }
 
-/// Splits a path into its components, without fully validating it, as node lookups do. Returns `None` if the path is
-/// not empty and does not begin with a slash.
-///
-/// The empty string and `/` denote the root.
-pub fn components(path: &str) -> Option<core::str::Split<'_, char>> {
-    let mut parts = path.split('/');
-    // Lookups accept only paths that are empty or begin with a slash, so the first component must be empty.
-    if parts.next() == Some("") { Some(parts) } else { None }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -156,7 +156,7 @@ fn report(peer: SocketAddr, fault: Fault) {
             tracing::warn!(%peer, "connection closed: the client does not read its replies, and unsent replies of all clients hold too much memory");
         }
         Fault::Unfinished => {
-            tracing::warn!(%peer, "connection closed: the client neither completes its request nor reads its replies, and large requests of other clients wait for memory");
+            tracing::warn!(%peer, "connection closed: the client has stopped sending its request or reading its replies, and large requests of other clients wait for memory");
         }
         Fault::NoSession => tracing::debug!(%peer, "connection closed: no session in time"),
         Fault::Silent => {

@@ -11,13 +11,6 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn check(text: &str) {
-    let parts: Option<Vec<&str>> = path::components(text).map(Iterator::collect);
-    if let Some(parts) = &parts {
-        assert_eq!(
-            format!("/{}", parts.join("/")),
-            text.to_owned() + if text.is_empty() { "/" } else { "" }
-        );
-    }
     if let Some((parent, name)) = path::split(text) {
         assert_eq!(format!("{parent}/{name}"), text);
         assert!(!name.contains('/'));

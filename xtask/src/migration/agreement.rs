@@ -96,7 +96,7 @@ impl Digests {
         self.look(ensemble, |member, count| {
             let before = last.get(&member.sid()).copied().filter(|before| *before <= count);
             let is_new = count > before.unwrap_or(0);
-            is_new && (!is_java(member) || !by_java && !logs::mismatched_while_loading(member))
+            is_new && !by_java && !logs::mismatched_while_loading(member)
         })
     }
 

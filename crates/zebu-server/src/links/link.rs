@@ -25,10 +25,10 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per connection. It must exceed 256 MiB, because a learner can forward that much in
-/// client writes over its one connection (see `limits.rs`). Packets that are broadcast to several learners count toward
-/// the limit, but it is checked only when a non-broadcast packet is queued.
-const OWN_BYTES_MAX: usize = 320 << 20;
+/// Maximum number of unsent bytes per connection. The limit is checked whenever a packet is queued for this connection
+/// alone, but shared packets count toward it too. A learner forwards all of its clients' writes over one connection,
+/// and they can total 256 MiB (see `limits.rs`). This limit must be higher than that.
+const UNSENT_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
 /// When a tree is sent, this many bytes are encoded each time the tree is locked. The lock is then held for a few
@@ -303,7 +303,7 @@ impl Link {
         packets.extend(packet);
         queue.packets.queued(packet);
         queue.bytes += more;
-        queue.bytes <= OWN_BYTES_MAX
+        queue.bytes <= UNSENT_BYTES_MAX
     }
 
     /// Queues packets that are shared with other links.

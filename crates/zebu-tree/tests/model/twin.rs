@@ -174,7 +174,6 @@ impl Twin {
         valid(path)?;
         let node = self.decided.get(path).ok_or(ErrorCode::NoNode)?;
         self.permit(context, &node.acl, Perms::WRITE)?;
-        // The contents of a `zookeeper_stats` node are not known until the transaction is applied.
         let old = node.data.as_ref().map_or(0, Vec::len);
         let data = stored(path, data);
         self.quota(path, 0, data.len() as i64 - old as i64)?;
