@@ -41,7 +41,7 @@ const JAVA_HEAP_MIB: u32 = 1000;
 /// Extent of the measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// About 3 minutes, one pair of each measurement: for a quick look during development
+    /// About 3 minutes: measures each server once, for a quick check during development
     Quick,
     /// Up to 25 minutes: for figures to record
     Full,
@@ -52,7 +52,7 @@ pub enum Profile {
 pub enum Contender {
     /// The release build of this workspace
     Zebu,
-    /// The Java server again, so that the ratios show the measurement noise
+    /// A second Java server; comparing Java with itself shows the measurement noise
     Java,
 }
 
@@ -72,13 +72,13 @@ pub enum Java {
 pub enum Part {
     /// Throughput, latency and CPU time under load
     Speed,
-    /// Memory, and startup time with no data and with a million znodes
+    /// Memory use and startup time, for an empty server and for one with a million znodes
     Lives,
     /// TLS: throughput, latency and CPU time under load, and new connections per second
     Tls,
     /// Ensembles of three servers: throughput, latency, CPU time, and how long writes fail after the loss of the leader
     Ensemble,
-    /// zebu alone: how long clients wait while others cause much work, and what stalled observers cost a leader
+    /// How much busy clients delay other clients, and how stalled observers affect a leader (zebu only)
     Stalls,
 }
 
@@ -91,7 +91,7 @@ pub struct Options {
     /// Server to compare with the Java server
     #[arg(long, value_enum, default_value_t = Contender::Zebu)]
     contender: Contender,
-    /// Release of the Java server (default: 3.9 if the part tls is measured, otherwise 3.8.0)
+    /// Release of the Java server (default: 3.9 if --parts includes tls, otherwise 3.8.0)
     #[arg(long, value_enum)]
     java: Option<Java>,
     /// Measure only these parts
@@ -100,7 +100,7 @@ pub struct Options {
     /// Number of pairs of measurements (default: set by the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=50))]
     pairs: Option<u32>,
-    /// Number of leaders to kill in each ensemble; the same number is stopped cleanly (default: set by the profile)
+    /// How many times to kill each ensemble's leader, and how many times to stop it cleanly (default: from the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=50))]
     failovers: Option<u32>,
     /// Maximum heap size of the Java server, in MiB
@@ -131,8 +131,8 @@ pub struct Plan {
     pub steady_seconds: u32,
     /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
     pub failovers: u32,
-    /// Whether to read all million znodes after a restart, instead of only checking the server's znode count. This is
-    /// done once per server, and takes half a minute with a Java server.
+    /// Whether to verify the data after a restart by reading every znode. Otherwise only the znode count is checked.
+    /// The full read is done once per server, and takes half a minute with a Java server.
     pub read_back: bool,
 }
 
@@ -190,7 +190,7 @@ impl Seat {
         }
     }
 
-    /// Returns the order in which to run the two servers for one pair of measurements. It alternates between pairs.
+    /// Returns the order in which to measure the two servers in round number `pair`. They take turns going first.
     pub fn order(pair: u32) -> [Self; 2] {
         if pair.is_multiple_of(2) {
             [Self::Baseline, Self::Contender]

@@ -151,7 +151,7 @@ fn watch(ensemble: &mut Ensemble, end: &mpsc::Receiver<()>) -> Result<()> {
             let member = ensemble.member(index);
             if let Some(status) = member.ended()? {
                 println!("{} has ended: {status}", member.name());
-                // Make `member` forget the exited process, so that the exit is reported only once.
+                // Drop the handle of the exited process, so that the exit is reported only once.
                 member.kill()?;
             }
         }

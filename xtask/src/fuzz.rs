@@ -41,7 +41,7 @@ pub struct Options {
     pub address_sanitizer: bool,
 }
 
-/// Builds and runs the targets. Returns `true` if there was no finding.
+/// Builds and runs the fuzz targets. Returns `true` if they all ran without finding a bug.
 ///
 /// # Errors
 /// When a target is unknown, or the fuzzer cannot be installed or built.

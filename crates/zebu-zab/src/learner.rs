@@ -46,7 +46,7 @@ pub enum LearnerEffect {
     InstallSnapshot(Zxid),
     /// Append a transaction to the log. Call [`Peer::flushed`](crate::Peer::flushed) when it is durable.
     Append(Proposal),
-    /// All transactions up to this one are committed. Apply them.
+    /// Apply all transactions up to and including the given zxid. They are now committed.
     Commit(Zxid),
     /// This server is now synchronized with an established leader. Start serving clients.
     Serve(Epoch),
@@ -210,8 +210,9 @@ impl Learner {
         self.leader
     }
 
-    /// Returns the recent transactions in memory. Once the leader's epoch is established, they are all committed and
-    /// are never rolled back. Transactions committed during synchronization are added only at that point.
+    /// Returns the recent transactions that are kept in memory. Once the leader's epoch is established, the result
+    /// contains only committed transactions, which are never rolled back. Until then, newly committed transactions are
+    /// not added to it.
     pub(crate) const fn history(&self) -> &RecentHistory {
         &self.history
     }
@@ -516,8 +517,8 @@ impl Learner {
 
     fn next_to_commit(&self) -> Zxid {
         let is_committed = |proposal: &Proposal| proposal.zxid <= self.committed;
-        // Committed proposals stay in `pending` only during synchronization, so the binary search for the first
-        // uncommitted one is rarely needed.
+        // Find the first uncommitted proposal. Outside synchronization it is at the front of `pending`, so check there
+        // before falling back to a binary search.
         let next = match self.pending.front().is_some_and(is_committed) {
             true => self.pending.partition_point(is_committed),
             false => 0,
@@ -617,9 +618,9 @@ impl Learner {
         self.check_logged(out);
     }
 
-    /// Plans the next step in writing the leader's history to the log, which is done one epoch at a time. Returns the
-    /// last zxid to append in this step, and the epoch to save as `currentEpoch` afterwards. That is the epoch of the
-    /// next transaction in the history, or the leader's epoch if no transactions remain.
+    /// Plans the next step in writing the leader's history to the log. Each step appends the transactions of one epoch,
+    /// then saves a new `currentEpoch`. Returns the last zxid to append and the epoch to save. The final step saves the
+    /// leader's epoch. Every earlier step saves the epoch of the transactions that come next.
     fn next_part(&self) -> (Zxid, Epoch) {
         let current = self.own.current_epoch;
         let index = self

@@ -13,9 +13,9 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server has only heard about from other servers. This server accepts a leader
-    /// elected by that configuration's voters. However, the configuration adds no quorum requirement, for example for
-    /// committing a transaction.
+    /// A newer configuration that this server knows only from other servers' reports. This server will follow a leader
+    /// elected under that configuration. However, decisions such as committing a transaction do not need a quorum of
+    /// its voters.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -153,13 +153,13 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether this server should adopt a committed configuration that another server has reported. The
-    /// reported `version` must be newer than this server's committed configuration.
+    /// Returns whether this server should adopt a committed configuration that another server has reported. `version`
+    /// is the reported version, and `own` is the version stored in this server's tree.
     ///
-    /// The server's tree also records a configuration version, passed as `own`. A report older than that is ignored,
-    /// unless the tree's configuration may still be uncommitted. This check matters when a removed server restarts with
-    /// an unversioned configuration. Without the check, it could re-form the old ensemble with servers that never
-    /// learned of its removal.
+    /// `version` must be newer than this server's committed configuration. It must also be at least `own`, unless `own`
+    /// may still be uncommitted. The second rule matters when a removed server restarts with an unversioned
+    /// configuration. That server could otherwise re-form the old ensemble with servers that never learned of its
+    /// removal.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -215,8 +215,8 @@ impl Members {
         })
     }
 
-    /// Returns whether `survivor` alone counts as a quorum in any of the configurations, because the only other voter
-    /// is gone.
+    /// Returns whether `survivor` is the only voter left in a two-voter configuration, and so counts as a quorum by
+    /// itself. Checks both the committed configuration and the proposed one; a match in either is enough.
     pub(crate) fn has_survivor(&self, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
         self.configs().any(|config| is_survivor(config, survivor, &is_gone))
     }
@@ -238,9 +238,9 @@ fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bo
     has_two_voters(config) && config.is_participant(survivor) && voters.all(|sid| sid == survivor || is_gone(sid))
 }
 
-/// Returns whether the leader may keep its role under a new configuration. It must still be a voter, and its addresses
-/// must be unchanged. The address check is skipped if the leader was not in the previous configuration, because the
-/// other servers are already using its new addresses.
+/// Returns whether the leader may keep its role when the configuration changes from `before` to `after`. The leader
+/// must still be a voter, and its addresses must be unchanged. A leader that has just joined the ensemble is not listed
+/// in `before`, so it has no old addresses to compare.
 ///
 /// Source: `Leader.getDesignatedLeader`.
 pub(crate) fn may_stay(leader: Sid, before: &QuorumConfig, after: &QuorumConfig) -> bool {
@@ -294,8 +294,8 @@ mod tests {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);
         assert!(members.is_news(ConfigVersion(9), ConfigVersion(9)));
         assert!(!members.is_news(ConfigVersion(8), ConfigVersion(9)));
-        // In this second case, version 9 in the server's data is only a proposal and may never be committed. So the
-        // server adopts the committed version 8, even though it is older.
+        // If version 9 is only proposed, it may never be committed. The server then adopts version 8, which is older
+        // but known to be committed.
         let members = Members::dynamic(config(&[1, 2, 3], 0), Some(config(&[1, 4], 9)));
         assert!(members.is_news(ConfigVersion(8), ConfigVersion(9)));
     }

@@ -143,7 +143,8 @@ impl ObserverMaster {
         synced.filter_map(|observer| observer.sid)
     }
 
-    /// Returns the next request to read the on-disk log for an observer, if any. The log is durable up to `durable`.
+    /// Returns the next log read that is ready to start, if any. These reads fetch transactions from disk for observers
+    /// that are catching up. `durable` is the last zxid that has been flushed to the log.
     pub(crate) fn next_log_read(&mut self, durable: Zxid) -> Option<LogRead> {
         self.log_reads.next(durable)
     }
@@ -268,9 +269,9 @@ impl ObserverMaster {
         };
         let start = Zxid::epoch_start(epoch);
         let last = follower.history.last();
-        // The observer is ahead of this follower. Let it keep its extra transactions: either their commits will reach
-        // the follower, or the epoch will end and close this connection. Java ZooKeeper makes the observer truncate
-        // them instead.
+        // The observer is ahead of this follower, so make it wait. Normally the follower soon receives the missing
+        // commits. If the epoch ends first, the connection is closed anyway. Java ZooKeeper instead makes the observer
+        // truncate its extra transactions.
         if last_zxid > last && last_zxid.epoch() == epoch && last_zxid != start {
             return self.set_stage(id, Stage::Ahead { last_zxid }, now);
         }
@@ -394,7 +395,8 @@ impl ObserverMaster {
             .map(|(id, _)| *id)
             .collect();
         if follower.history.base() > from {
-            // Some new transactions have already been dropped from memory, so the observers must reconnect.
+            // Some transactions were dropped from memory before they could be forwarded to the observers. The observers
+            // must reconnect to catch up.
             for id in told {
                 self.close(
                     id,

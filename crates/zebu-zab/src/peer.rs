@@ -53,13 +53,14 @@ pub enum Effect {
     Learn(LearnerEffect),
     /// Open the quorum port, because this server may become the leader.
     OpenQuorumPort,
-    /// This server has learned of more members ([`Members::known`]). Connect to their election ports when needed.
+    /// Another server has reported a newer configuration, which may add members. Update the list of servers to contact
+    /// on the election port from [`Members::known`].
     MembersKnown,
-    /// A configuration was proposed. Save it as the latest proposed configuration, and make it durable before any later
-    /// write. Connect to its members when needed.
+    /// Save this configuration as the latest proposed one. It must be durable before anything else is written. From now
+    /// on, the driver must also be able to connect to the servers that it lists.
     ConfigProposed(Arc<QuorumConfig>),
-    /// A configuration is committed. Make it durable and connect to its members when needed. [`Peer::is_observer`]
-    /// already reflects this configuration.
+    /// Save this newly committed configuration durably. From now on, the driver must be able to connect to the servers
+    /// that it lists. [`Peer::is_observer`] already reflects the new configuration.
     ConfigCommitted(Arc<QuorumConfig>),
     /// This server has given up its role. Stop serving clients and close all connections on the quorum port. Make all
     /// appended transactions durable and apply them. Complete or abandon any pending write of an epoch. Then call
@@ -75,8 +76,8 @@ pub enum Effect {
 /// A server's current role.
 #[derive(Debug)]
 enum Role {
-    /// The server is between roles, waiting until all transactions logged in the previous role are durable and applied.
-    /// The field contains the recent transactions, or `None` if they must be read from disk.
+    /// The server is between roles. It is waiting until all transactions logged in the previous role are durable and
+    /// applied. This variant holds the recent transactions, or `None` if they must be read from disk.
     Settling(Option<RecentHistory>),
     Looking(RecentHistory),
     Leading(Leader),
@@ -122,9 +123,9 @@ pub struct Faults {
     /// Injects a bug that Java leaders have: the leader sends TRUNC without making sure that the learner's log contains
     /// the zxid to truncate to.
     pub truncates_anywhere: bool,
-    /// Injects a bug: the learner forgets a proposed configuration change too early, as soon as the leader sends an
-    /// older configuration. A correct learner waits until the leader's snapshot has replaced its data on disk. Until
-    /// then, the change is still in its log.
+    /// Injects a bug: the learner forgets a proposed configuration change as soon as the leader sends an older
+    /// configuration. That is too early, because the change is still in the learner's log. A correct learner remembers
+    /// the change until the leader's snapshot has replaced that log.
     pub forgets_changes: bool,
 }
 
@@ -275,7 +276,8 @@ impl Peer {
         self.election.older_leader()
     }
 
-    /// This server's stored epochs, and its last zxid when the most recent election began.
+    /// Returns this server's saved epochs and its last zxid. The epochs are kept up to date, but the zxid is from the
+    /// start of the most recent election.
     #[must_use]
     pub const fn own(&self) -> OwnHistory {
         self.own
@@ -372,8 +374,9 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change from the log, forget the change now. The check is whether
-        // the log ends before the change's zxid. It would no longer work once newer transactions are appended.
+        // If the truncation removed a configuration change from the log, forget that change. This must happen before
+        // new transactions are appended. A change is recognized as removed only while its zxid is beyond the end of the
+        // log.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -467,7 +470,7 @@ impl Peer {
         !self.is_untrusted
     }
 
-    /// Returns whether this learner has the whole history and may serve clients.
+    /// Returns whether the learner `id` has finished synchronizing with this server and may serve clients.
     #[must_use]
     pub fn is_synced(&self, id: LearnerId) -> bool {
         match &self.role {
@@ -551,9 +554,10 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // Do not replace a newer configuration change with the leader's older configuration yet. Until the
-                // leader's snapshot is installed, the change may still be in this server's log, and a crash would leave
-                // it there. The learner emits `ConfigProposed` again after the installation.
+                // Ignore the leader's configuration for now, because it is older than a change that this server has
+                // seen. That change may stay in the log until the leader's snapshot is installed. The server must still
+                // know about the change if it crashes before then. The learner emits `ConfigProposed` again after the
+                // installation.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),

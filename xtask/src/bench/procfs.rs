@@ -51,8 +51,8 @@ pub fn collect_garbage(pid: u32) -> Result<f64> {
 /// When a process has exited.
 pub fn settle(pids: &[u32]) -> Result<()> {
     const LOOK: Duration = Duration::from_millis(300);
-    /// Maximum CPU time per interval for the processes to count as idle: one clock tick, or 3 % of a core. An idle JVM
-    /// uses less.
+    /// The processes count as idle if together they use at most this many clock ticks of CPU time per interval. One
+    /// tick per interval is 3% of a core, which is more than an idle JVM uses.
     const QUIET_TICKS: u64 = 1;
     const LIMIT: Duration = Duration::from_secs(15);
 

@@ -219,7 +219,7 @@ pub fn spread(values: &[f64]) -> String {
     }
 }
 
-/// Formats a value with two decimals below 10, one decimal below 100, and none from 100 on.
+/// Formats a value with fewer decimal places the larger it is, for example 1.23, 12.3 and 123.
 fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,5 +1,5 @@
-//! Measures how much busy clients or stalled observers slow down a server for everyone else. Only zebu is measured,
-//! because the figures are checked against fixed limits rather than against Java ZooKeeper.
+//! Measures the delays that busy clients and stalled observers cause for a server's other clients. Only zebu is
+//! measured, because the results are checked against fixed limits, not compared with Java ZooKeeper.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;

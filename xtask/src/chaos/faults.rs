@@ -52,7 +52,7 @@ pub enum Fault {
     OneWay,
     /// Drop one server's replies to its clients
     NoAnswers,
-    /// Fill the disk of one server, preferably of a zebu server
+    /// Fill one server's disk, choosing a zebu server if possible
     FillDisk,
 }
 
@@ -107,8 +107,8 @@ pub(super) struct Figures {
     pub(super) faults: Vec<(String, u32)>,
     /// Recovery time after each group of faults: how long it took until all servers served clients again.
     pub(super) recoveries: Vec<Duration>,
-    /// Zebu servers that exited unexpectedly, or did not serve clients again after the faults. Each of them is a
-    /// violation.
+    /// One message for each time that a zebu server exited unexpectedly or did not recover from the faults. Any entry
+    /// fails the run.
     pub(super) wrong: Vec<String>,
     /// Java servers that exited unexpectedly, or did not serve clients again after the faults.
     pub(super) odd: Vec<String>,
@@ -372,7 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // Recovery timed out, so restart servers. Having to restart a zebu server is recorded as a test failure.
+            // The ensemble did not recover in time, so force a restart. If a zebu server needs one, the test fails.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();

@@ -40,8 +40,8 @@ pub struct Options {
     /// Random seed (default: taken from the clock)
     #[arg(long)]
     seed: Option<u64>,
-    /// Server program: zebu, java-3.9.5, java-3.8.6, java-3.8.0, mixed (all of these except java-3.8.0), or a
-    /// comma-separated list; several programs are assigned to the servers in turn
+    /// Implementation to run: zebu, java-3.9.5, java-3.8.6, java-3.8.0, or mixed (all but java-3.8.0); a
+    /// comma-separated list is distributed round-robin across the servers
     #[arg(long, default_value = "zebu")]
     program: String,
     /// Number of clients
@@ -50,8 +50,8 @@ pub struct Options {
     /// Maximum pause between two operations of a client, in milliseconds
     #[arg(long, default_value_t = 15)]
     think_ms: u64,
-    /// Factor by which to shorten the pauses between faults; use a lower factor for Java servers than for zebu, because
-    /// JVMs take longer to start
+    /// Speed-up factor: 2 halves the pauses between faults; Java servers start more slowly than zebu, so they need a
+    /// lower value
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=20))]
     haste: u32,
     /// Fault to exclude (can be repeated)

@@ -85,7 +85,7 @@ struct Findings {
     report: Report,
     records: Vec<Record>,
     trees: Vec<tree::Tree>,
-    /// Violations that do not show in the clients' histories, such as a server that exited.
+    /// Failures that cannot be detected from the clients' recorded operations, such as an unexpected server exit.
     violations: Vec<Violation>,
     /// Misbehavior by Java servers, which is reported but does not fail the run. The same behavior by zebu would be a
     /// violation.
@@ -306,7 +306,7 @@ fn planted(findings: &Findings, options: &Options) -> Result<bool> {
                 found.push(plant.name());
             }
             Ok(what) => missed.push(format!("{} ({what})", plant.name())),
-            // A short client history may offer no place to insert this kind of violation. If so, skip it.
+            // A short history may lack the operations needed to fake this kind of violation. If so, skip it.
             Err(error) if options.plant.is_none() => unplaced.push(format!("{} ({error})", plant.name())),
             Err(error) => return Err(error),
         }

@@ -38,7 +38,7 @@ pub(super) fn false_alarms(data: &Path) -> u64 {
     });
     let newest = snapshots.max_by_key(|(zxid, _)| *zxid);
     match newest {
-        // Java ZooKeeper ignores a digest older than the zxid in the snapshot's file name.
+        // Java ZooKeeper ignores the digest if its zxid is lower than the zxid in the snapshot's file name.
         Some((zxid, snapshot)) if (zxid..snapshot.last).contains(&snapshot.digest) => {
             1 + u64::from(snapshot.digest > zxid)
         }
@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Returns how many spurious digest mismatches Java would report when loading a test snapshot. `name` is the zxid
-    /// in the file name, `txns` is the last zxid applied to the tree, and `digest` is the zxid stored with the digest.
+    /// Builds a snapshot and returns how many spurious digest mismatches Java would report for it. The tree contains
+    /// transactions 1 to `txns`, but the digest covers only 1 to `digest`. The file is named after the zxid `name`.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

@@ -35,8 +35,8 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Proposals that were never committed but may still be in the log of the server under test. Each entry holds the
-    /// number of committed transactions before the proposals, and the proposals' zxids.
+    /// Sequences of proposals that were never committed but may still be in the tested server's log. Each entry is a
+    /// pair: how many committed transactions precede the sequence, and the zxids in the sequence.
     tails: Vec<(usize, Vec<i64>)>,
     /// For each epoch that had a leader, the last transaction before that epoch began.
     begins: BTreeMap<u32, i64>,
@@ -46,8 +46,8 @@ pub(super) struct Knowledge {
 /// A position in a server's log, given as (number of committed transactions, number of uncommitted ones).
 type Place = (usize, usize);
 
-/// Parameters for checking that a server's tree matches the leader's: the address to query, and the number of spurious
-/// digest mismatches to ignore.
+/// Settings for checking that a server's tree matches the leader's. The check reads the server's `mntr` counters for
+/// znodes and for digest mismatches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Counters {
     /// The client port.
@@ -75,7 +75,7 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
-    /// A short run that checks a server's data. The server synchronizes with the leader, then receives two commits.
+    /// A minimal script for checking a server's data: the server synchronizes, then receives two commits.
     pub(super) const PROBE: Self = Self {
         missed: 0,
         way: None,
@@ -189,7 +189,7 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // The new epoch is the leader's accepted epoch plus 1, because the simulated follower reported epoch 0.
+            // A leader adds 1 to the highest accepted epoch. The follower sent 0, so the highest was the leader's.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -292,8 +292,8 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Adds the uncommitted proposals from an earlier state, `before`, to this one. The server may have crashed before
-    /// truncating them, so they may still be in its log.
+    /// Copies the uncommitted proposals from `before`, an earlier copy of this record. They may still be in the
+    /// server's log, because the server may have crashed before truncating them.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }

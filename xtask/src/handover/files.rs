@@ -24,7 +24,7 @@ pub(super) enum Loss {
     Unsynced,
     /// The power failed. Unsynced directory entries survive, but unsynced file contents are lost.
     UnsyncedBytes,
-    /// The power failed. Unsynced bytes remain, but unsynced file names are lost.
+    /// The power failed. Unsynced directory entries are lost, but file contents happened to reach the disk.
     UnsyncedNames,
 }
 

@@ -24,7 +24,7 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects to the leader, retrying until its port is open. The callback `look` checks that the leader is running.
+    /// Connects to the leader, retrying until its port is open. Gives up if the liveness check `look` fails.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {
@@ -45,7 +45,7 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Accepts and returns the leader's new epoch. Claims to be up to date by reporting the last zxid from `vote`.
+    /// Performs the epoch handshake and returns the new epoch. Reports the leader's last zxid, from `vote`, as its own.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);

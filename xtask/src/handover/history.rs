@@ -76,7 +76,7 @@ impl History {
         (last == zxid || begins_epoch).then_some(position)
     }
 
-    /// Returns all transactions except the first `position`.
+    /// Returns the transactions from index `position` onward.
     pub(super) fn after(&self, position: usize) -> &[Arc<Txn>] {
         &self.txns[position..]
     }

@@ -41,7 +41,7 @@ struct Case<'a> {
     product: Product,
     crash: &'a Crash,
     knowledge: Knowledge,
-    /// How the Java releases behave on this crash's files. Computed only when needed to judge a failure.
+    /// How the Java releases behave on the files left by this crash. Computed only after a check has failed.
     java: Option<JavaAlone>,
 }
 
@@ -49,15 +49,15 @@ struct Case<'a> {
 pub(super) struct JavaAlone {
     /// Whether at least one Java release started successfully and passed all checks.
     copes: bool,
-    /// The ways in which the Java releases failed, such as `LOST` or `refused`.
+    /// How the Java releases failed, such as `LOST` (lost acknowledged data) or `refused` (refused to start).
     faults: BTreeSet<String>,
 }
 
 impl JavaAlone {
     /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// Most failures are ignored if some Java release fails in the same way. A refusal to start has two conditions:
-    /// no Java release passes, and at least one fails for a reason other than refusing to start.
+    /// A failure is ignored if some Java release fails in the same way. A refusal to start is the exception. It is
+    /// ignored only if every Java release fails, and at least one of them does so other than by refusing to start.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -209,7 +209,7 @@ impl<'a> Lane<'a> {
         alone
     }
 
-    /// Reports a failure. Returns whether it is the first of its kind for this sequence of servers.
+    /// Reports a failure. Returns `false` if the same kind of failure was already reported for the same `order`.
     fn report(
         &self,
         case: &Case<'_>,
@@ -347,7 +347,7 @@ fn kind(error: &anyhow::Error) -> String {
     text.split([':', ' ']).next().unwrap_or_default().to_owned()
 }
 
-/// Returns the settings for the digest check. They allow for the spurious mismatches that Java reports on some data.
+/// Returns the settings for the digest check. For a Java server, they include how many false mismatches to expect.
 fn counters(product: Product, home: &Home, servers: &Servers) -> Counters {
     let false_alarms = match product {
         Product::Zebu => 0,

@@ -76,7 +76,7 @@ impl Leader {
         Ok(self.listener.local_addr()?.port())
     }
 
-    /// Returns the `server.N` lines for `zoo.cfg`. `member` is the first of the tested server's two consecutive ports.
+    /// Returns the `server.N` lines for `zoo.cfg`. The tested server gets the ports `member` and `member + 1`.
     pub(super) fn servers(&self, member: u16) -> Result<String> {
         let [first, second] = self.voters.ports;
         let port = self.port()?;

@@ -66,10 +66,10 @@ pub struct Options {
     /// Run only this scenario (can be repeated)
     #[arg(long, value_name = "SCENARIO")]
     only: Vec<String>,
-    /// Check only crashes of this server: zebu, java-3.8.0, ... (can be repeated)
+    /// Only crash this implementation, such as zebu or java-3.8.0 (can be repeated)
     #[arg(long, value_name = "SERVER")]
     by: Vec<String>,
-    /// Check only the crash at the system call with this number, as printed by a failed check
+    /// Only simulate a crash at this system call number; a failed check prints the number
     #[arg(long)]
     call: Option<usize>,
     /// Start these servers after the crash, in this order (default: try all orders)
@@ -110,17 +110,17 @@ struct Plan {
 /// Selects the implementations (zebu or a Java release) to start in turn on the data directory after a crash.
 #[derive(Clone, Debug)]
 enum Then {
-    /// Start this many servers in turn, trying every combination of implementations.
+    /// Try every sequence of this many implementations, running them one after another on the same data directory.
     Every(usize),
-    /// If Java crashed, start zebu and then any implementation. If zebu crashed, start any Java release and then zebu.
+    /// Pick a random pair: zebu then any implementation after a Java crash, or Java then zebu after a zebu crash.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),
 }
 
 impl Then {
-    /// Returns the startup orders to test, such as zebu followed by Java 3.9. `crashed` is the implementation that
-    /// crashed. Orders that would involve only Java servers are not generated.
+    /// Returns the sequences of implementations to start after a crash of `crashed`, such as zebu followed by Java 3.9.
+    /// After a Java crash, every generated sequence includes zebu.
     fn orders(&self, crashed: Product, random: &mut Random) -> Vec<Vec<Product>> {
         match self {
             Self::These(products) => vec![products.clone()],
@@ -165,7 +165,7 @@ pub const NEEDS: &[Need] = &[
 /// them passed.
 ///
 /// # Errors
-/// If a name is unknown, or the harness itself fails.
+/// If the options name an unknown scenario or implementation, or the harness itself fails.
 pub fn command(workspace: &Workspace, options: &Options) -> Result<bool> {
     const NAME: &str = "handover";
     if !options.skip_build {

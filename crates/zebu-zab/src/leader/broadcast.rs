@@ -152,8 +152,8 @@ impl Leader {
         self.check_handed_over(out);
     }
 
-    /// Returns the learners to send commits to right away, in order of their ids. Followers that are still
-    /// synchronizing are left out, because their commits are held back.
+    /// Returns the learners that should receive each commit immediately, sorted by id. Followers that are still
+    /// synchronizing are excluded, because the leader holds their commits back.
     fn recipients(&self) -> Vec<Recipient> {
         let is_told =
             |learner: &Learner| learner.is_forwarding() && (!learner.waits_for_commits() || self.commits_early());

@@ -7,15 +7,17 @@ use crate::history::NO_HISTORY;
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
-/// Highest epoch allowed in a configuration's version, which is a zxid. A higher one must be an operator error, such as
-/// a wrong version in a file name. Even with an election every second, reaching this epoch would take 34 years.
+/// When a new leader chooses its epoch, it ignores configurations from epochs above this limit. Such an epoch must be
+/// an operator error, such as a wrong version in a file name. Even with an election every second, reaching the limit
+/// would take 34 years.
 const CONFIG_EPOCH_MAX: Epoch = Epoch(1 << 30);
 
-/// Returns the lowest epoch that a new leader may use. `accepted` is the last epoch that the leader accepted.
+/// Returns the lowest epoch that a new leader may use. It is higher than `accepted`, the last epoch that the leader
+/// accepted. It is also higher than the epoch in which any known configuration was created.
 ///
-/// The epoch must also be higher than that of every known configuration. A configuration's version is the zxid of its
-/// transaction, so servers would ignore all changes made in a lower epoch. The configuration files can be newer than
-/// the data after a restore from a backup, or if the data directories were wiped.
+/// The second rule matters after a restore from backup or a wipe of the data directories, when the configuration files
+/// can be newer than the data. A configuration's version is the zxid of the transaction that created it. A change made
+/// in a lower epoch would therefore get a lower version, and servers would ignore it.
 pub(super) fn first_epoch(accepted: Epoch, members: &Members) -> Epoch {
     let epochs = members.known().map(|config| Zxid(config.version.0).epoch());
     let highest = epochs
@@ -107,12 +109,13 @@ impl Leader {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }
 
-    /// Returns whether a voter's history may be from a later epoch than this established leader's. Such a voter could
-    /// win an election and overwrite the transactions that this leader has committed.
+    /// Returns whether the voter `sid` may have data from a later epoch than this established leader's. If so, the
+    /// leader rejects the voter but does not step down. The voter could win the resulting election and overwrite
+    /// transactions that this leader has committed.
     ///
-    /// The leader therefore refuses the voter but does not step down. There are two ways to get here. In the first, a
-    /// newer leader exists, and this leader will soon lose its quorum anyway. In the second, the other servers were
-    /// wiped or restored from a backup. Electing the voter would undo that wipe or restore.
+    /// Staying in the leader role is correct whatever the cause. If a newer leader exists, this leader will soon lose
+    /// its quorum anyway. If the other servers were wiped or restored from a backup, electing the voter would bring the
+    /// discarded data back.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)

@@ -182,8 +182,8 @@ impl Leader {
                 return self.resign("too few followers are left for a quorum", out);
             }
             if self.is_survivor() {
-                // This server may now form a quorum alone in its two-voter ensemble. Commit the proposals that were
-                // waiting for the other voter's acknowledgement.
+                // The ensemble has two voters, and this server now counts as a quorum by itself. Commit the proposals
+                // that were waiting for the other voter's acknowledgement.
                 self.commit(out);
             }
         }

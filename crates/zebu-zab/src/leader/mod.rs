@@ -233,9 +233,9 @@ pub struct Leader {
     /// Start of the one-tick grace period before a replaced leader steps down. Set by the first call to `tick` after
     /// `is_retired` becomes true.
     retired_since: Option<Millis>,
-    /// For each voter, the last zxid that this leader sent it during synchronization. The voter received all later
-    /// transactions as proposals, so it writes them to its log. Transactions up to this zxid may exist only in the
-    /// voter's snapshot.
+    /// For each voter, the zxid at which its synchronization with this leader ended. Later transactions are sent as
+    /// proposals, so the voter writes them to its log. Transactions up to this zxid may exist only in the voter's
+    /// snapshot.
     logged_after: BTreeMap<Sid, Zxid>,
     /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
     histories: BTreeMap<Sid, i64>,

@@ -36,12 +36,12 @@ impl Leader {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether this server may use the oracle's permission to form a quorum without the voter `other`. The
-    /// permission no longer applies once `other` is synchronized with this leader.
+    /// Returns whether this leader may leave the voter `other` out of its quorums, assuming that the oracle allows it
+    /// to lead alone. Once `other` has synchronized with this leader, the answer is no.
     ///
-    /// If both servers voted for this leader, the permission also does not apply until the epoch is established. The
-    /// leader must first hear from the other server, which may have transactions that the leader lacks. Java ZooKeeper
-    /// does not wait, and can lose those transactions.
+    /// If `other` voted for this leader, the answer is also no until the epoch is established. `other` may have
+    /// transactions that the leader lacks, so the leader must hear from it first. Java ZooKeeper does not wait, and can
+    /// lose those transactions.
     fn may_decide_without(&self, other: Sid) -> bool {
         let may_begin = self.is_elected_alone || self.phase == Phase::Broadcast;
         let is_other = |learner: &Learner| learner.sid == Some(other) && !learner.is_observer;

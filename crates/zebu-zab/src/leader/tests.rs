@@ -292,7 +292,7 @@ fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_rec
     }
 }
 
-/// ZOOKEEPER-4685: a Java follower may acknowledge a proposal before it acknowledges the history.
+/// ZOOKEEPER-4685: a Java follower may acknowledge a proposal before it acknowledges `NEWLEADER`.
 #[test]
 fn an_early_acknowledgement_is_kept_and_does_not_stand_for_the_history() {
     let mut bench = Bench::leading();
@@ -360,7 +360,8 @@ fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(4)]);
     assert_eq!(bench.sync(5), vec![ping()], "nobody is asked, and it need not wait");
     assert_eq!(bench.sync(6), vec![]);
-    // A reply to a regular ping also confirms leadership for waiting syncs.
+    // A `sync` request waits for a ping reply as proof that this server is still the leader. The reply to a periodic
+    // ping counts too.
     assert_eq!(bench.tick(TIMES.tick_ms / 2), vec![ping()]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(5)]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(6)]);

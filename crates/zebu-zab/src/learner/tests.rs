@@ -86,7 +86,7 @@ impl Follower {
         core::mem::take(&mut self.out)
     }
 
-    /// Receives a proposal that changes the configuration.
+    /// Delivers a reconfiguration proposal from the leader to the learner under test, and returns the effects.
     fn hear_reconfig(&mut self, zxid: Zxid) -> Effects {
         let message = proposal(zxid);
         self.learner

@@ -332,9 +332,9 @@ fn transactions_that_left_memory_reach_an_observer_from_the_log() {
     assert_eq!(follower.taken(), vec![new_leader()]);
 }
 
-/// An observer connects to a follower and already has transactions that the follower has not yet seen committed. The
-/// observer must wait until the follower has received those commits. A Java follower instead makes the observer
-/// truncate the transactions, although they are committed.
+/// An observer can be ahead of the follower that it connects to, because commits may reach the follower late. The
+/// observer must then wait for the follower to catch up. A Java follower instead makes the observer truncate those
+/// committed transactions.
 #[test]
 fn an_observer_that_is_ahead_waits_for_the_follower() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);

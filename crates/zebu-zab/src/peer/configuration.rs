@@ -12,9 +12,9 @@ impl Peer {
         }
     }
 
-    /// Restores a configuration change that is still in the transaction history. `config` is the newest configuration
-    /// in that history. Call this if the most recent proposal is missing from the history ([`Members::has_unlogged`]).
-    /// Do so before [`Peer::settled`] or [`Peer::truncated`], which discard that proposal.
+    /// Falls back to an earlier configuration change when the latest proposed change was lost from the log.
+    /// [`Members::has_unlogged`] detects this case. `config` is the newest configuration that is still in the
+    /// transaction history. Call this before [`Peer::settled`] or [`Peer::truncated`], which discard the lost change.
     ///
     /// A server remembers only one proposed configuration at a time. Suppose that change A is logged, and change B then
     /// replaces A as the proposed configuration but is lost from the log. Discarding B would leave the server unaware
@@ -34,8 +34,8 @@ impl Peer {
         out.push(Effect::ConfigProposed(config));
     }
 
-    /// Activates a committed configuration. Returns whether this server's role changed between participant and
-    /// observer.
+    /// Activates a committed configuration. Returns whether it turns this server from a participant into an observer,
+    /// or vice versa.
     ///
     /// Source: `QuorumPeer.processReconfig`, `updateLearnerType`.
     pub(super) fn config_committed(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) -> bool {
@@ -51,12 +51,12 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Handles a configuration change received from another server. The change may not be committed yet. While this
-    /// server is looking for a leader, it needs to know the new voters, because they may elect one.
+    /// Handles a configuration change that another server has reported. The change may not be committed yet. A server
+    /// that is looking for a leader needs to know the new voters, so that it can follow a leader that they elect.
     ///
-    /// Java ZooKeeper servers do not exchange uncommitted changes, which can leave the ensemble without a leader. This
-    /// happens when only the new voters can form a quorum. Servers that do not know the change ignore the leader that
-    /// those voters elect.
+    /// Java ZooKeeper servers do not exchange uncommitted changes. If only the new voters can form a quorum, a Java
+    /// ensemble can therefore end up without a leader. The new voters elect one, but servers that are unaware of the
+    /// change ignore it.
     pub fn change_heard(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
         if is_looking && self.config.members.hear(config) {

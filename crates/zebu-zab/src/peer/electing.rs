@@ -44,8 +44,8 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server gives way in elections to any other candidate with the same transaction history. This
-    /// is useful, for example, when this server's disk is nearly full. Takes effect in the next election.
+    /// Sets whether this server lets other candidates win an election if their data is as recent as its own. This is
+    /// useful, for example, when its disk is nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
     }
@@ -78,10 +78,10 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Makes a new leader step down early if it seems unlikely to get a quorum. Two conditions must hold. The leader
-    /// has waited longer than `maxTimeToWaitForEpoch` for the voters to report their epochs. And a server that voted
-    /// for it has started a new election. Without this rule, the leader might wait until `initLimit` expires, which
-    /// takes longer than a new election (ZOOKEEPER-3109).
+    /// Makes a new leader step down early if one of its supporters has started another election. This applies only
+    /// after the leader has waited longer than `maxTimeToWaitForEpoch` for the voters to report their epochs. By then,
+    /// the leader is unlikely to get a quorum, and a new election is faster than waiting for `initLimit` to expire
+    /// (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {
@@ -99,8 +99,8 @@ impl Peer {
         }
     }
 
-    /// Makes a newly elected server start another election if so many voters support a different server that it cannot
-    /// get a quorum. Java ZooKeeper instead waits until `initLimit` has passed.
+    /// Tracks which voters have switched their support from this newly elected leader to another server. If too few are
+    /// left for a quorum, the leader steps down at once. Java ZooKeeper instead waits for `initLimit` to expire.
     fn note_elsewhere(&mut self, from: Sid, notification: &Notification, out: &mut Effects) {
         let Role::Leading(leader) = &mut self.role else { return };
         if leader.established().is_some() || !self.config.members.is_voter(from) {

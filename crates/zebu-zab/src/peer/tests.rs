@@ -256,12 +256,12 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// Only this server has accepted epoch 9, so the leader of epoch 8 rejects it. The leader should step down to allow a
-/// new election. It does so only if it knows that this server's history is not from a later epoch. The leader learns
-/// this from the vote that this server casts for itself.
+/// A server that avoids leadership, for example because its disk is nearly full, normally does not vote for itself.
+/// However, it must send such a vote to a leader that has rejected it.
 ///
-/// A server that avoids leadership, for example because its disk is nearly full, normally does not send such a vote. It
-/// must still send one to the leader that rejected it.
+/// Here the leader of epoch 8 rejects server 1, the only server that has accepted epoch 9. The leader should step down
+/// to allow a new election. First it needs to know that server 1 has no data from a later epoch, and only the vote
+/// shows that.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -295,9 +295,10 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// A server that has lost its data must not be trusted merely because it has saved the leader's epoch. Here the leader
-/// sends a proposal from the new epoch during synchronization. The server logs that proposal only after saving the
-/// epoch, and must remain untrusted until the proposal is durable.
+/// A server that has lost its data is untrusted: in elections, it claims to have no history. Saving the leader's epoch
+/// must not be enough to end this state. In this test, the leader sends a proposal from the new epoch during
+/// synchronization. The server logs the proposal after saving the epoch, and must stay untrusted until the proposal is
+/// durable.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {

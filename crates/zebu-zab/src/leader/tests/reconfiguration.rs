@@ -263,7 +263,8 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
         [activate, Effect(LeaderEffect::Established(Epoch(2)))]
     );
 
-    // With reconfiguration disabled, the leader assigns no version and so proposes no new configuration.
+    // With reconfiguration disabled, the initial configuration keeps its version, so the leader does not propose a new
+    // one.
     let mut bench = Bench::new();
     bench.connect(TWO, &follower(2, 1));
     bench.accepted();
