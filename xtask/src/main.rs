@@ -28,7 +28,7 @@ enum Command {
     Test(Selection),
     /// Run kazoo's suite against the Java server and record the tests that pass, as the baseline for zebu
     RecordKazoo {
-        /// Number of runs in which a test must pass to be recorded
+        /// Number of runs; a test is added to the baseline only if it passes in all of them
         #[arg(long, default_value_t = 3)]
         rounds: u32,
         /// Use an ensemble of three servers
@@ -37,7 +37,7 @@ enum Command {
     },
     /// Run the tests of Java clients against the Java server and record those that pass, as the baseline for zebu
     RecordJavaClients {
-        /// Number of runs in which a test must pass to be recorded
+        /// Number of runs; a test is added to the baseline only if it passes in all of them
         #[arg(long, default_value_t = 3)]
         rounds: u32,
     },
@@ -55,7 +55,7 @@ enum Command {
     Migrate(migration::Options),
     /// Reconfigure ensembles under load, both with zebu servers only and with a mix of zebu and Java servers
     Reconfig(reconfiguration::Options),
-    /// Crash a server at each system call, then start zebu and Java on its data directory in every order
+    /// Simulate a crash at each system call, and check that both zebu and Java can recover from the resulting files
     Handover(handover::Options),
     /// List the steps of `test`, each with its purpose and requirements
     Steps,

@@ -65,7 +65,7 @@ impl Progress {
         Self::start_on(&Screen::new(), Printing::AtOnce, position, total, name, what)
     }
 
-    /// Like [`Progress::start`], but for a step that runs at the same time as others and shares the screen with them.
+    /// Like [`Progress::start`], but for steps that run in parallel and print to the same terminal.
     pub fn start_on(
         screen: &Screen,
         printing: Printing,

@@ -21,7 +21,7 @@ use crate::report::{self, Heartbeat, Printing, Progress, Screen, StepReport};
 use crate::steps::{self, Machine, Step};
 use zebu_testkit::workspace::Workspace;
 
-/// Selection of the steps to run, and how to run them.
+/// Options of `cargo xtask test`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Selection {
     /// Run only this step (can be repeated); see `cargo xtask steps`
@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs the steps in `group` concurrently. For the progress display, `before` of the `total` steps precede this group.
+/// Runs a group of steps concurrently. For the progress display, they are numbered from `before + 1`, out of `total`.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -139,7 +139,7 @@ pub(crate) fn side_by_side<S: Sync, R: Send>(
     all.into_iter().map(|(_, result)| result).collect()
 }
 
-/// Records which tests pass on Java, as the `kazoo` or `kazoo-ensemble` step's baseline. Returns `true` on success.
+/// Runs kazoo's suite on Java and saves the list of passing tests as the baseline for zebu. Returns `true` on success.
 pub fn record_kazoo(workspace: &Workspace, rounds: u32, is_ensemble: bool) -> bool {
     let setup = if is_ensemble {
         kazoo::Setup::Ensemble
@@ -196,7 +196,7 @@ pub fn reconfig(workspace: &Workspace, options: &reconfiguration::Options) -> Re
     })
 }
 
-/// Installs every Java ZooKeeper release, builds zebu, and then calls `run`, reporting it as a test step.
+/// Builds zebu, installs every Java ZooKeeper release, and calls `run`. Progress is displayed as for a test step.
 fn with_all_servers(
     workspace: &Workspace,
     name: &'static str,
@@ -242,7 +242,7 @@ fn choose(only: &[String]) -> Result<Vec<&'static Step>> {
     Ok(steps::STEPS.iter().filter(wanted).collect())
 }
 
-/// Runs a step that is not part of `cargo xtask test`. Returns whether it passed.
+/// Runs a standalone command, such as `cargo xtask crash`, as if it were a single test step. Returns whether it passed.
 fn run_alone(
     workspace: &Workspace,
     name: &'static str,

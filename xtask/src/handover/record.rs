@@ -10,10 +10,10 @@ use super::files::{Disk, Image, Inode, Loss};
 use super::trace::{self, Call};
 use super::wire::{self, Packet};
 
-/// A crash: the data directory that it leaves behind, and what the member had acknowledged by then.
+/// The result of a simulated crash: the files on disk, and the epochs and zxids that the server had acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
-    /// Number of the system call at which the server crashes, counting only calls that change or sync its files.
+    /// Position of the crash in the trace: `n` means during or just before the n-th call that changes or syncs files.
     pub(super) call: usize,
     /// Description of the system call at which the server crashes, for reports.
     pub(super) what: String,
@@ -59,7 +59,7 @@ struct Player<'a> {
     open: HashMap<i64, Open>,
     /// File descriptors for the connection to the simulated leader or follower.
     leader: BTreeSet<i64>,
-    /// The start of a packet that the server has only partly sent to the simulated leader or follower.
+    /// Bytes of an incomplete packet that the server is still sending to the simulated leader or follower.
     sent: Vec<u8>,
 }
 
@@ -87,8 +87,8 @@ pub(super) fn crashes(
         let images = losses.iter().map(|loss| (loss, player.before.disk.after(*loss)));
         for (loss, image) in images.chain(half.map(|image| (&Loss::HalfWritten, image))) {
             let promise = player.before.promise;
-            // If several crashes leave the same directory, keep only the last one. It is the strictest test, because
-            // more data has been acknowledged by then and must survive.
+            // If several crashes result in identical files, keep only the latest crash. It is the strictest test,
+            // because the server has acknowledged the most data by then.
             if let Some(earlier) = crashes.iter().rposition(|crash| crash.image == image) {
                 crashes.remove(earlier);
             }
@@ -305,8 +305,8 @@ impl Player<'_> {
         match packet.kind {
             wire::ACKEPOCH => {
                 promise.accepted = epoch;
-                // Once the member has sent `ACKEPOCH`, the leader may order it to discard uncommitted transactions.
-                // From here on, only committed transactions must survive a crash.
+                // After `ACKEPOCH`, the leader may order the member to discard uncommitted transactions. So the member
+                // is now allowed to lose those in a crash, but it must still keep the committed ones.
                 promise.last = self.before.common;
             }
             wire::ACK if packet.zxid & 0xffff_ffff == 0 => {

@@ -12,7 +12,7 @@ pub(super) struct Scenario {
     pub(super) what: &'static str,
     /// Extra `zoo.cfg` lines for every server that uses the data directory.
     pub(super) lines: &'static [&'static str],
-    /// The runs that prepare the data directory before the traced run. No crashes are simulated in them.
+    /// Server runs that fill the data directory before the actual test. No crashes are simulated during this setup.
     pub(super) earlier: &'static [Stretch],
     pub(super) recorded: Stretch,
 }
@@ -31,7 +31,7 @@ const SHORT: Stretch = Stretch {
     ..NOTHING
 };
 
-/// A run that leaves the member with two uncommitted transactions that no other member has.
+/// A server run that ends with two uncommitted transactions in the server's log. No other member has them.
 const ALONE: Stretch = Stretch {
     uncommitted: 2,
     ..SHORT

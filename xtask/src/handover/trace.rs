@@ -51,7 +51,7 @@ pub(super) struct Call {
 }
 
 impl Call {
-    /// Returns the argument at index `place` as a number. Negative indices count from the end.
+    /// Parses one of the call's arguments as an integer. Index 0 is the first argument, and -1 is the last.
     pub(super) fn number(&self, place: isize) -> Result<i64> {
         let parts: Vec<&str> = self.arguments.split(", ").collect();
         let index = if place < 0 {

@@ -32,7 +32,7 @@ const LEADING: i32 = 2;
 /// The candidate that the other two voters support.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Candidate {
-    /// The voters report that server 1 leads and server 2 follows, so the member under test becomes a follower.
+    /// Simulated servers 1 and 2 both report that server 1 is the leader, so the server under test follows it.
     Other,
     /// The voters echo the vote of the member under test, so the member becomes the leader if it votes for itself.
     Member,

@@ -32,8 +32,8 @@ const LINES: [&[&str]; 2] = [
     ],
 ];
 
-/// Repeatedly starts and crashes a server on one data directory, choosing zebu or Java at random from `seed`. A run is
-/// scored only if it involves zebu: either zebu is running, or zebu was the last to modify the directory.
+/// Repeatedly starts and crashes a server on one data directory, picking zebu or Java at random each time. A run counts
+/// as passed or failed only if the server is zebu, or if zebu was the last to modify the directory.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -64,8 +64,8 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // Ignore this failure: the server is Java, and zebu was not the last to write the data directory. Try the
-            // next server on the same files.
+            // A Java server failed on files that zebu was not the last to modify, so zebu is not to blame. Try the next
+            // server on the same files.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)

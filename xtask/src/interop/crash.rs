@@ -92,7 +92,7 @@ pub struct Options {
     /// Number of times to kill or stop a server under load
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u64,
-    /// Random seed; it does not reproduce the exact moment of a kill
+    /// Random seed (the exact timing of kills still varies between runs)
     #[arg(long)]
     seed: Option<u64>,
     /// Number of servers to run in parallel
@@ -101,7 +101,7 @@ pub struct Options {
     /// Use only configurations whose names contain this string, such as `large` or `gz`
     #[arg(long, default_value = "")]
     setup: String,
-    /// Kill or stop every server in this way (default: chosen at random)
+    /// How to kill or stop the server in each round (default: chosen at random)
     #[arg(long)]
     end: Option<End>,
 }

@@ -7,9 +7,9 @@
 //! Java 3.8.0 and 3.9 each load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and Java's tools read every
 //! file. The checks are:
 //!
-//! - both releases find the same state in each directory: nodes with data, ACL and all fields of the Stat, stored
-//!   fields that clients cannot see, sessions with timeouts, owners of ephemeral nodes, and the digest, both as stored
-//!   and as recomputed;
+//! - both releases load the same state from each directory. For nodes, this covers the data, ACL, Stat and internal
+//!   fields. For sessions, it covers the timeout and the ephemeral nodes. The stored digest and the recomputed digest
+//!   are compared too;
 //! - at startup, a server serves exactly the data in the directory; after a normal stop, the directory holds exactly
 //!   the data last served;
 //! - a session opened on one server can be resumed on the following servers, with all its ephemeral nodes; closed and
@@ -59,7 +59,7 @@ struct Chain {
     name: &'static str,
     /// `zoo.cfg` lines shared by every server.
     lines: &'static [&'static str],
-    /// System properties for every server, and for the program that loads the directories.
+    /// Java system properties for every server, and for `Dump.java`, which reads the data directories afterwards.
     properties: &'static [(&'static str, &'static str)],
     separate_log: bool,
     hops: &'static [(Product, End)],
@@ -155,7 +155,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
 }
 
-/// Runs the servers of `chain` in turn on one data directory. Returns how many comparisons passed and failed.
+/// Runs one test case, and checks the data that each server served and stored. Counts the passed and failed checks.
 fn judge(context: &Context, loader: &Loader, chain: &Chain) -> Tally {
     let outcome = tempfile::tempdir().context("no temporary folder").and_then(|dir| {
         let outcome = Journey::run(context, chain, dir.path()).and_then(|journey| journey.checks(context, loader));
@@ -211,7 +211,7 @@ struct Hop {
     left: PathBuf,
     /// Sessions that the directory must contain, with their timeouts.
     alive: BTreeMap<i64, i32>,
-    /// Sessions that the directory must not contain.
+    /// Sessions that were closed or have expired. They must be gone from this server's data directory.
     over: Vec<i64>,
 }
 
@@ -401,8 +401,8 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that may be incomplete. After a kill, that is the newest log. A Java server may also leave its
-        // newest log and snapshots unfinished on SIGTERM. Zebu's unfinished snapshots have a temporary name.
+        // Ignore files that may be incomplete. Any killed server may leave its newest log incomplete. Java may do so
+        // even on SIGTERM, and may also leave partial snapshots. Zebu's partial snapshots have a temporary name.
         let is_abrupt = hop.end != Stop || hop.product != Z;
         let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));
@@ -423,7 +423,7 @@ fn first_zxid(name: &str) -> u64 {
     u64::from_str_radix(number, 16).unwrap_or(0)
 }
 
-/// Checks the sessions in `left`, a data directory dump. Reports a lost session, a stale session or a wrong timeout.
+/// Checks the sessions in a data directory dump. Reports any that is missing, should be gone, or has the wrong timeout.
 fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
     let found = left.sessions()?;
     for (id, timeout_ms) in &hop.alive {

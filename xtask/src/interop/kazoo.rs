@@ -30,8 +30,8 @@ const MEASURE: Product = Product::Java(JavaVersion::Debian38);
 /// Number of test files that run in parallel, each with its own server. This can exceed the number of cores, because
 /// the tests spend most of their time waiting.
 const WORKERS: usize = 3;
-/// Number of ports that kazoo's test harness assigns to each server: client, election, quorum, admin and TLS. Each
-/// server's ports start `PORTS_APART` above the previous server's.
+/// Kazoo's test harness gives each server five ports: client, election, quorum, admin and TLS. The servers' port ranges
+/// start ten ports apart.
 const PORTS: u16 = 5;
 const PORTS_APART: u16 = 10;
 /// Time limit for one test, in seconds. The slowest one takes about 30 seconds on the Java server.
@@ -184,7 +184,7 @@ struct Job {
     tests: Vec<String>,
 }
 
-/// Runs the suite on one product. Stops its servers and removes its files before returning.
+/// Runs the suite against either zebu or Java ZooKeeper. Stops the servers and removes their files before returning.
 fn run_suite(context: &Context, product: Product, setup: Setup, files: &Files) -> Result<Results> {
     let stage = Stage::new(context, product, setup)?;
     let (jobs, workers) = match files {

@@ -79,8 +79,8 @@ impl Kdc {
         &self.folder
     }
 
-    /// Returns the path of a file in the KDC's folder. The file `krb5.conf` contains the settings for clients and
-    /// servers.
+    /// Returns the path of a file in the KDC's folder. For example, `file("krb5.conf")` gives the path of the Kerberos
+    /// configuration for clients and servers.
     pub(crate) fn file(&self, name: &str) -> String {
         self.folder.join(name).display().to_string()
     }

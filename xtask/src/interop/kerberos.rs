@@ -32,7 +32,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     kdc.export(CLIENT, "client.keytab")?;
     kdc.log_in(CLIENT, "client.keytab", "cache")?;
     let classes = compile(context)?;
-    // With `--workspace`, cargo uses the same features as in the unit test build, so it recompiles no library.
+    // `--workspace` selects the same features as the unit test build, so cargo can reuse the compiled libraries.
     let build = ["build", "--quiet", "--workspace", "--example", "who_am_i"];
     context.run(Command::new(env!("CARGO")).args(build))?;
     let mut tally = Tally::default();

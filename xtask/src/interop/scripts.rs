@@ -51,7 +51,7 @@ const VARIABLES: [&str; 21] = [
 /// Java's scripts.
 ///
 /// # Errors
-/// When a temporary folder cannot be created, or the sequences cannot be listed.
+/// When a temporary folder cannot be created, or the test scripts in `interop/scripts` cannot be listed.
 pub fn run(context: &Context) -> Result<Tally> {
     let here = tempfile::tempdir().context("no temporary folder")?;
     install(context.workspace(), here.path())?;

@@ -166,14 +166,14 @@ fn why_not_passed(results: &Results, test: &str) -> String {
     results.get(test).map_or("not run".to_owned(), describe)
 }
 
-/// Checks that zebu passes every test that the reference server passes. `measure` identifies the reference server.
-/// Prints the number of passed tests for both servers and lists every difference.
+/// Checks that zebu passes every test that the reference server passes. Prints how many tests each server passed, and
+/// lists every difference. The `measure` argument supplies the reference server's name for this output.
 ///
-/// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, the `again`
-/// callback reruns them. Tests that pass only on retry are reported as flaky, with the reason for their first failure.
+/// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, they are retried
+/// once by calling `again`. Tests that pass only on retry are reported as flaky, along with their first failure.
 ///
 /// # Errors
-/// When `again` returns an error.
+/// When the failed tests cannot be rerun.
 pub(super) fn judge(
     context: &Context,
     measure: Product,

@@ -27,11 +27,11 @@ const SESSION_MS: i32 = 10_000;
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of faults of one kind to report.
 const SHOWN: usize = 5;
-/// Node excluded from the comparison, because its data comes from each server's own configuration.
+/// Path of the config node. It is not compared, because each server fills it from its own configuration.
 const OWN: &str = "/zookeeper/config";
 
-/// Ends the load and returns any problems found. All servers must have the same data, in memory and on disk, and it
-/// must match what the clients recorded. The first `open` clients stop without closing their sessions.
+/// Stops the test clients, and checks that every server's data, in memory and on disk, matches what the clients
+/// recorded. Returns the problems found. `open` is the number of clients that stop without closing their sessions.
 ///
 /// # Errors
 /// When a member does not reply, or its data directory cannot be loaded.
@@ -79,7 +79,7 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// Creates a tracker for digest mismatches. `masters` is true if observers may sync from followers, not the leader.
+    /// Creates a tracker for digest mismatches. Set `masters` if observers may get their transactions from followers.
     pub(super) fn new(masters: bool) -> Self {
         Self {
             masters,
@@ -107,8 +107,8 @@ impl Digests {
         self.look(ensemble, |member, count| last.get(&member.sid()) != Some(&count))
     }
 
-    /// Records how many digest mismatches each Java member reports. Returns an error message for each member that
-    /// reports no count, or whose count is rejected by the `is_wrong` callback.
+    /// Reads and stores each Java member's digest mismatch counter. Returns an error message for every counter that is
+    /// unavailable or for which `is_wrong` returns true.
     fn look(&mut self, ensemble: &Ensemble, is_wrong: impl Fn(&Member, i64) -> bool) -> Vec<String> {
         let mut faults = Vec::new();
         for member in ensemble
@@ -180,8 +180,8 @@ pub(super) fn on_disk(
     let dumps = loader.dump(context, JavaVersion::Maven39, properties, &directories)?;
     let mut faults = Vec::new();
     let (mut names, mut cleaned) = (Vec::new(), Vec::new());
-    // Ignore temporary digest mismatches if any member runs Java, because that member may have led. A Java leader sends
-    // its tree while writes continue, and any follower, even zebu, may have saved that inconsistent snapshot.
+    // If the ensemble has a Java member, it may have been the leader, so ignore temporary digest mismatches. A Java
+    // leader sends its tree while writes continue. Even a zebu follower may have saved that inconsistent snapshot.
     let java_may_have_led = ensemble
         .members()
         .iter()

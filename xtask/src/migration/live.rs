@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The first leader restart happens while all servers are Java, so its write downtime is the baseline. No other
-    // restart may exceed that baseline by more than 500 ms.
+    // The baseline is how long writes were blocked during the first leader restart, when all servers were still Java.
+    // No other restart may block writes for more than the baseline plus 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -154,7 +154,7 @@ pub(super) fn errors(member: &Member) -> Vec<String> {
 }
 
 fn is_error(line: &str, next: &str, is_java: bool) -> bool {
-    // If the server was just stopped, the line with the exception may not have been written.
+    // An `ERROR` line is normally followed by its Java exception, but the server may have been stopped in between.
     let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || next.is_empty());
     line.contains(" ERROR ") && !(is_java && TOLERATED.iter().any(is_known))
 }
@@ -165,8 +165,8 @@ const FOLLOWS: &str = "Successfully connected to leader, using address: ";
 /// transaction log may then contain duplicate transactions, in any order.
 const FAILED_OVER_COMMIT: &str = "\"pif\" is null";
 
-/// Checks that no zebu leader sent a commit so early that a Java member failed to join. Returns an error message for
-/// each affected member. The check is valid only if no member has switched between zebu and Java.
+/// Returns an error message for each Java member that failed to join because a zebu leader sent it a commit during
+/// synchronization. The check is valid only if no member has switched between zebu and Java.
 pub(super) fn failed_over_commits(members: &[Member]) -> Vec<String> {
     let zebu = members.iter().filter(|member| member.program() == Product::Zebu);
     let leaders: Vec<String> = zebu.map(|member| member.quorum().to_string()).collect();

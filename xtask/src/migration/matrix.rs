@@ -212,8 +212,8 @@ impl Case {
         let mut setup = setup(self.local_sessions);
         let mut places = Place::loopback_free(count)?;
         setup.observers = (VOTERS..self.programs.len()).collect();
-        // Each member needs its own address if all members use the same `observerMasterPort`, or if their Kerberos
-        // principals contain addresses.
+        // Give each member its own IP address in two cases. With `observerMasterPort`, all members listen on the same
+        // port. With Kerberos, a member's principal is named after its address.
         if self.masters || self.protection.sasl == Sasl::Kerberos {
             for (place, last) in places.iter_mut().zip(1..) {
                 place.address = Ipv4Addr::new(127, 0, 0, last);

@@ -62,11 +62,11 @@ enum What {
     Matrix,
     /// zebu and Java observers, connected to zebu and Java leaders and followers
     Observers,
-    /// Migration of three Java servers to zebu and back under load, one at a time with their data
+    /// Migrate three Java servers to zebu and back under load, one server at a time, keeping the data directories
     Live,
     /// zebu leaders that synchronize Java learners, and the reverse, with every synchronization method
     Ways,
-    /// The matrix tests with Java servers only, for comparison; runs only if requested by name
+    /// Like matrix, but with Java servers only, for comparison (not run by default)
     Control,
 }
 
@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // No server is killed in this case, because the `migration` step already tests crashes with this ensemble.
+        // Zero rounds of kills: the `migration` step already tests crashes with this mix of servers.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),

@@ -99,8 +99,8 @@ pub(super) const SASL_STEPS: [&str; 3] = [
 /// # Errors
 /// When the file cannot be written.
 pub(super) fn add_users(setup: &mut Setup, dir: &Path) -> Result<()> {
-    // Java servers accept password authentication between servers only if FIPS mode is off. With FIPS mode off, they
-    // also verify host names on TLS connections.
+    // Turn off FIPS mode, or Java servers will refuse to authenticate each other with passwords. As a side effect, this
+    // turns on host name verification for TLS connections.
     setup.lines.push("fips-mode=false".to_owned());
     let file = write(dir, "jaas.conf", JAAS)?;
     let properties = &mut setup.java.properties;
@@ -148,7 +148,7 @@ fn write(dir: &Path, name: &str, text: &str) -> Result<String> {
     Ok(path.display().to_string())
 }
 
-/// Returns a key with its certificate, and the issuing CA's certificate.
+/// Creates a CA and issues one certificate. Returns that certificate with its private key, then the CA's certificate.
 fn certificates() -> Result<(String, String)> {
     let authority = Authority::new("authority of the ensemble")?;
     Ok((authority.issue(&PKCS_ECDSA_P256_SHA256)?, authority.pem()))

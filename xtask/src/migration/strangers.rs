@@ -11,8 +11,8 @@ use zebu_testkit::server::Product;
 
 const SESSION_MS: i32 = 20_000;
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Node written by an ordinary client, to show that the unusual requests do not affect that client. All other nodes in
-/// this test are created below it.
+/// Parent of the nodes that this test creates. After each invalid request, a well-behaved client writes to this node to
+/// check that its own connection still works.
 const ROOT: &str = "/strangers";
 
 /// Request opcodes.
@@ -26,7 +26,7 @@ const CREATE_SESSION: i32 = -10;
 const CLOSE_SESSION: i32 = -11;
 const UNKNOWN: i32 = 4711;
 
-/// Sends each member requests that no client library would send. `leader` is the implementation that the leader runs.
+/// Sends each member requests that no client library would send. `leader` says whether zebu or a Java release leads.
 ///
 /// # Errors
 /// When a well-behaved client's request fails, or a server carries out a request that it must reject.
@@ -85,8 +85,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     Ok(())
 }
 
-/// Returns requests that, depending on the Java release, either freeze a Java leader or permanently bring down all Java
-/// servers. A zebu server never forwards these requests to its leader.
+/// Returns requests for testing that zebu protects a mixed ensemble: zebu never forwards them to its leader. Depending
+/// on the Java release, they would freeze a Java leader or permanently bring down all Java servers.
 fn fatal_requests() -> Vec<(i32, Vec<u8>)> {
     let string = |text: &str| {
         let len = u32::try_from(text.len()).unwrap_or(u32::MAX);

@@ -124,7 +124,7 @@ impl Course<'_> {
         })
     }
 
-    /// Restarts the ensemble with the learner as leader.
+    /// Restarts the ensemble so that the member under test, `LEARNER`, becomes the leader.
     fn lead_again(&mut self) -> Result<()> {
         agreement::settle(&self.ensemble)?;
         for index in [LEARNER, 0, 1] {
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Checks that a restarted learner is synchronized by the expected method, `way` (DIFF, SNAP or TRUNC). The
-    /// `happen` callback must set up the scenario and leave the learner stopped. Before the restart, clients write
-    /// through the members listed in `others`. The learner's log shows which method was used.
+    /// Checks that the leader synchronizes a restarted learner with the expected method: DIFF, SNAP or TRUNC. First
+    /// calls `happen`, which must set up the scenario and leave the learner stopped. Clients then write through the
+    /// members listed in `others`. Finally, restarts the learner and reads from its log which method was used.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -157,8 +157,8 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Gives the future learner a transaction that no other member has. That server, [`LEARNER`], must currently be the
-    /// leader. Afterwards, kills all three members and restarts the other two.
+    /// Makes the current leader log a transaction that no other member receives. Then kills all three members and
+    /// restarts the two followers. The leader must be [`LEARNER`], which will later rejoin as a follower.
     fn lead_alone(&mut self) -> Result<()> {
         let mut session = Session::open(self.ensemble.members()[LEARNER].client(), SESSION_MS)?;
         // Pause the other members, so that they do not read the transaction. When they are killed later, the kernel

@@ -114,7 +114,7 @@ fn a_forbidden_edge_is_found() {
 fn every_crate_takes_the_lints_of_the_workspace() {
     let mut findings = Vec::new();
     for package in tree::packages() {
-        // Skip the fuzz package: it is a separate workspace and uses the lint settings of its build tool.
+        // Skip the fuzz package. It is a separate workspace, so it cannot inherit this workspace's lints.
         if package.name == "zebu-fuzz" {
             continue;
         }
@@ -147,7 +147,7 @@ fn the_architecture_names_every_crate_folder() {
     let mut findings = Vec::new();
     for package in tree::packages() {
         let path = package.folder.strip_prefix(tree::root()).unwrap();
-        // The name to look for is the first folder in the path, not counting `crates`: `crates/a/b` gives `a`.
+        // `ARCHITECTURE.md` must mention the package's top folder, ignoring `crates/`. For `crates/a/b`, that is `a`.
         let path = path.strip_prefix("crates").unwrap_or(path);
         let folder = path.components().next().unwrap().as_os_str().to_str().unwrap();
         let named = [format!("`{folder}`"), format!("`{folder}/`"), format!("/{folder}")];

@@ -55,7 +55,7 @@ fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     follow(root, &folder, tests, reached);
 }
 
-/// Adds `file` and all its modules to `reached`. `folder` holds those modules' files.
+/// Marks `file` as used, and recursively the files of its submodules. The submodules are looked up in `folder`.
 fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     // Skip missing files. The compiler reports them, unless a `cfg` attribute excludes the module.
     if file.exists() && reached.insert(file.to_path_buf()) {
@@ -64,8 +64,8 @@ fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathB
     }
 }
 
-/// Adds the files of the modules declared in `items` to `reached`. Paths in `#[path]` attributes are relative to
-/// `beside`; all other modules are looked up in `folder`.
+/// Finds the `mod` declarations in `items`, and marks their files as used. A module's file is normally looked up in
+/// `folder`. If the module has a `#[path]` attribute, that path is relative to the directory given as `beside`.
 fn follow_items(items: &[Item], beside: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     for item in items {
         let Item::Mod(module) = item else { continue };

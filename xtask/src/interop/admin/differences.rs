@@ -65,7 +65,7 @@ const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without 
 pub(super) struct Known(BTreeSet<usize>);
 
 impl Known {
-    /// Returns whether `DIFFERENCES` allows this response line to appear for only one of zebu and Java.
+    /// Given a response line that only one of the two servers sent, returns whether it is a known difference.
     pub(super) fn allows(&mut self, request: &str, line: &str) -> bool {
         let found = DIFFERENCES
             .iter()

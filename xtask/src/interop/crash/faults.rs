@@ -60,8 +60,8 @@ struct Fault {
 const SPACE: &str = "Free space on that disk";
 const DISK: &str = "Check the disk";
 
-/// The disk faults to inject. Exit code 11 means a log error, 10 a snapshot error and 3 a data directory error. New
-/// files have a temporary name prefix at first. The path patterns `.log.` and `.snapshot.` match those names.
+/// The disk faults to inject. Exit code 11 means a log error, 10 a snapshot error and 3 a data directory error. The
+/// patterns `.log.` and `.snapshot.` match the temporary names under which the server creates new files.
 const FAULTS: &[Fault] = &[
     Fault {
         name: "the disk is full when the log is written",

@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Number of acknowledged writes that must follow the log record that a test damages. A server that loses these writes
-/// must reject clients that have seen a newer zxid. If too few were lost, the zxids used for opening and closing
-/// sessions after the restart would close the gap, and the server would accept those clients.
+/// Minimum number of acknowledged writes after the log record that a test damages. Losing these writes sets the
+/// server's zxid back, so the server must reject clients that have seen a higher zxid. The number must be large enough
+/// that the zxid does not catch up again as sessions are opened and closed after the restart.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -86,7 +86,7 @@ pub(super) enum End {
     KillTwice,
     /// Stop the server with SIGTERM
     Stop,
-    /// Send SIGTERM to the server, and kill it before it has stopped
+    /// Send SIGTERM, then SIGKILL while the server is shutting down
     StopAndKill,
     /// Keep the server under load until it exits because of a simulated disk fault
     #[value(skip)]
@@ -141,7 +141,7 @@ pub(super) struct Life {
 }
 
 impl Life {
-    /// Starts the first server with an empty directory, and creates the parent nodes that the load needs.
+    /// Starts a server on an empty data directory, and creates the parent nodes that the test clients will write under.
     pub(super) fn begin(workspace: &Workspace, setup: &Setup, mut random: Random) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let mut config = ServerConfig::new()?
@@ -222,8 +222,8 @@ impl Life {
         };
         let stop_ms = self.random.below(20);
         let mut server = self.server.take().ok_or_else(|| anyhow!("no server runs"))?;
-        // Every client must be able to reconnect. No session has expired, and the server still has all the data that
-        // the clients have seen.
+        // Reconnect all clients. A rejection fails the test, because their sessions should still be valid and the
+        // server should have all the data that they have seen.
         self.load.connect(SERVER, server.address())?;
         let before = self.load.records().len();
         self.last_status = self.load.during(|_| {
@@ -243,8 +243,8 @@ impl Life {
         Ok(())
     }
 
-    /// Tests a disk failure under load, injected through the variables in `environment`. The server must exit with one
-    /// of `codes` and log every string in `words`. Its data is then checked after a normal restart.
+    /// Tests a disk failure under load. The given environment variables inject the failure. Checks the server's exit
+    /// code and error message against `codes` and `words`, then restarts the server normally and verifies its data.
     pub(super) fn fail(&mut self, environment: &[(String, String)], codes: &[i32], words: &[&str]) -> Result<String> {
         if let Some(server) = self.server.take() {
             server.stop()?;
@@ -260,7 +260,7 @@ impl Life {
         Ok(said)
     }
 
-    /// Tests a disk failure during startup. The arguments and checks are those of [`Life::fail`].
+    /// Like [`Life::fail`], but the disk fails while the server is starting.
     pub(super) fn fail_at_start(
         &mut self,
         environment: &[(String, String)],
@@ -330,8 +330,8 @@ impl Life {
         Ok(said)
     }
 
-    /// Checks that the last server exited with one of `codes` and that its error message contains all `words`. Returns the
-    /// message.
+    /// Checks the exit code and error message of the server that has just exited, and returns the message. The exit
+    /// code must be one of `codes`, and the message must contain every string in `words`.
     fn ended_with(&self, codes: &[i32], words: &[&str]) -> Result<String> {
         let status = self.last_status.context("no server has ended by itself")?;
         let log = self.server_log();
@@ -438,9 +438,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Finds an acknowledged write in the newest log file for a test to damage. Kills the server under load until there
-    /// is one in the middle of the file. Damage to the last record would look like a torn write, and damage to the
-    /// first would make the file look empty.
+    /// Returns the location of an acknowledged write in the middle of the newest log file, for a test to damage. Kills
+    /// the server under load as often as needed to get such a record. The first and last records are unsuitable: a
+    /// damaged first record makes the file look empty, and a damaged last record looks like a torn write.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

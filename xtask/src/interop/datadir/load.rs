@@ -14,7 +14,7 @@ use zebu_testkit::client::{Acl, Answer, Mode, Op, Session, Ticket, code};
 
 /// The superuser's name and password.
 pub(crate) const SUPER: &str = "super:hop";
-/// The user [`SUPER`] as written in the server configuration: the name, and the SHA-1 digest of the name and password.
+/// The server's `superDigest` setting for [`SUPER`]. The format is `name:base64(sha1(name:password))`.
 pub(crate) const SUPER_DIGEST: &str = "super:elebGLi7JBvptHV9uUZywusZDE0=";
 /// An ordinary user's id, as it appears in ACLs.
 const BOB: &str = "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=";
@@ -107,7 +107,7 @@ impl Load {
         Ok(())
     }
 
-    /// Opens several sessions that stay open, one that is closed, and one that expires.
+    /// Opens five sessions with ephemeral nodes. Keeps three open, closes one, and lets one expire.
     fn sessions(&mut self, address: SocketAddr, root: &str) -> Result<()> {
         for timeout_ms in LONG_MS {
             let mut session = connect(address, timeout_ms)?;
@@ -131,7 +131,7 @@ impl Load {
 
     /// Closes a session that was opened before this server started. Its ephemeral nodes must disappear.
     fn close_an_earlier_session(&mut self, address: SocketAddr) -> Result<()> {
-        // The last three entries in `kept` were opened on this server. If there are no others, there is none to close.
+        // Return if no session from an earlier server is still open. The three newest sessions belong to this server.
         if self.kept.len() <= LONG_MS.len() {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Builds and starts the client programs, with the server configurations that they need.
+//! Builds the test client programs, called drivers, and runs each one against the server configurations that it needs.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 
-/// A server's role, as it appears in the list of Java's metric names.
+/// A server's role in the ensemble. Java ZooKeeper reports some metrics only in certain roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Leader,
@@ -44,7 +44,7 @@ struct Reasons {
     difference: Vec<Reason>,
 }
 
-/// Metric names that only zebu or only Java ZooKeeper reports, and the reason why.
+/// An entry in `differences.toml`. It explains why zebu has certain metrics and Java ZooKeeper does not, or vice versa.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Reason {
@@ -53,8 +53,8 @@ struct Reason {
     /// Metric names, or patterns in which `*` matches any string.
     names: Vec<String>,
     reason: String,
-    /// Whether zebu copied these metric names from another ZooKeeper release or from a metrics collector, instead of
-    /// defining them itself.
+    /// Whether these names come from another ZooKeeper release or from a metrics collector. Zebu did not choose such
+    /// names, so the test ignores `promtool`'s complaints about them.
     #[serde(default)]
     is_given: bool,
 }
@@ -168,10 +168,10 @@ impl Names {
         Ok(())
     }
 
-    /// Checks that every reason in `differences.toml` still explains an actual difference.
+    /// Checks that `differences.toml` has no obsolete entries.
     ///
     /// # Errors
-    /// If a reason is no longer needed.
+    /// If an entry has not matched any difference between zebu and Java.
     pub(super) fn check_reasons(&self) -> Result<()> {
         for (place, reason) in self.reasons.iter().enumerate() {
             ensure!(self.used.contains(&place), "no longer needed: {}", reason.reason);

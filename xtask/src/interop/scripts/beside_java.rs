@@ -62,7 +62,7 @@ const PLACES: &[(&str, &str, &str)] = &[
     ("clientPort=PORT\nserver.1=localhost:1:2", "", "1"),
 ];
 
-/// Runs every script call with Debian's scripts and with zebu's scripts, and compares the output.
+/// Runs the same commands with Debian's ZooKeeper scripts and with zebu's, and compares the output.
 ///
 /// # Errors
 /// When either set of scripts cannot be installed or called.

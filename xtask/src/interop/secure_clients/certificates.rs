@@ -102,7 +102,7 @@ impl<'a> Authority<'a> {
     }
 }
 
-/// Returns the id that a server assigns to a client with this certificate.
+/// Returns the subject of the named client's certificate. The server uses it as the client's `x509` identity.
 pub(super) fn id(name: &str) -> String {
     format!(r"CN={name},O=Acme\, Inc.,L=München")
 }

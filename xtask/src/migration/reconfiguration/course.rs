@@ -34,7 +34,7 @@ const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
-/// Errors that zebu and Java log when restarted as a server that is no longer in the ensemble. Expected in crash tests.
+/// Errors that a removed server logs if it is restarted, first zebu's and then Java's. Crash tests tolerate them.
 const REFUSALS: [&str; 2] = [
     "it has left the ensemble or has not joined it yet",
     "not in the peer list",
@@ -329,7 +329,7 @@ impl<'a> Course<'a> {
         }
     }
 
-    /// Sends a reconfiguration request with [`ask`], kills a random member meanwhile, and then restarts it.
+    /// Sends a reconfiguration request with [`ask`]. Shortly afterwards, kills and restarts a random server.
     fn ask_and_kill(&mut self, address: SocketAddr, op: &Op, leavers: &mut [Member]) -> Result<Result<(i32, Answer)>> {
         let leader = self.leader_of_all(leavers);
         let count = self.ensemble.members().len();
@@ -360,7 +360,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's position in a list of the ensemble's members followed by the departing servers, `leavers`.
+    /// Returns the leader's index. The current members are numbered first, then the departing servers in `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)

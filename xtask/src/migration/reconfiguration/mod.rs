@@ -35,7 +35,7 @@ const MEMBERS: usize = 8;
 /// Options of `cargo xtask reconfig`.
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Parts to run (default: zebu, mixed and crashes)
+    /// Test groups to run (default: zebu, mixed and crashes)
     #[arg(value_enum)]
     what: Vec<What>,
     /// Java release to test (can be repeated; default: all)
@@ -52,18 +52,18 @@ pub struct Options {
 /// A part of `cargo xtask reconfig`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum What {
-    /// zebu servers only
+    /// Use only zebu servers
     Zebu,
-    /// zebu and Java servers; the first leader is a zebu or a Java server
+    /// Use a mix of zebu and Java servers, starting once with a zebu leader and once with a Java leader
     Mixed,
-    /// zebu servers only; one of them is killed during each change
+    /// Use only zebu servers, and kill one during each reconfiguration
     Crashes,
-    /// zebu and Java servers; one of them is killed during each change; runs only if requested by name, because Java
-    /// servers do not always survive the crashes
+    /// Use a mix of zebu and Java servers, and kill one during each reconfiguration. Not run by default, because Java
+    /// servers do not always recover
     MixedCrashes,
-    /// Java servers only, for comparison; runs only if requested by name
+    /// Use only Java servers, for comparison (not run by default)
     Control,
-    /// Java servers only; one of them is killed during each change; runs only if requested by name
+    /// Use only Java servers, and kill one during each reconfiguration (not run by default)
     ControlCrashes,
 }
 
