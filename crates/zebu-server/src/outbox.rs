@@ -198,10 +198,12 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Appends a watch event or a reply from the node thread. Returns how many bytes from calls to `push` are still
-    /// unsent. These bytes keep piling up if the client stops reading, so the caller closes the connection when there
-    /// are too many. The count excludes node data that is shared with the tree. It also excludes replies queued without
-    /// `push`, so that a client is not disconnected just for reading one large reply slowly.
+    /// Queues a watch event or a reply from the node thread. Returns the backlog: the number of bytes that this method
+    /// has queued and that are still unsent. The backlog grows if the client stops reading, and the caller closes the
+    /// connection when it gets too large.
+    ///
+    /// Node data that is shared with the tree does not count. Neither do replies that were queued by other means, so a
+    /// client is not disconnected just for reading one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -250,9 +252,11 @@ impl Outbox {
         self.queue.lock().counted
     }
 
-    /// Calls `visit` for each node value that an unsent reply holds by reference. If this returns `true`, the caller
-    /// must wake the connection's task. The reason is that this method briefly takes the writer lock. A thread that
-    /// tries to flush at that moment assumes that another thread is already writing, and leaves the output unsent.
+    /// Calls `visit` for each node value that an unsent reply holds by reference. Returns whether the caller must wake
+    /// the connection's task.
+    ///
+    /// Waking is needed because this method briefly takes the writer lock. A thread that tries to flush at that moment
+    /// assumes that another thread is writing, and leaves the output unsent.
     #[must_use]
     pub(crate) fn each_shared(&self, mut visit: impl FnMut(&Value)) -> bool {
         if self.len() == 0 {
@@ -276,8 +280,8 @@ impl Outbox {
         queue.rope = Rope::default();
         self.count(&mut queue, limits);
         drop(queue);
-        // Do not wait for the writer lock. A thread that holds the lock will stop by itself, because the queue is now
-        // empty.
+        // There is no need to wait for the writer lock. If another thread holds it, that thread will find the queue
+        // empty and stop writing.
         if let Some(mut writer) = self.writer.try_lock() {
             *writer = Writer::default();
             self.writing.store(0, Ordering::Relaxed);
@@ -450,8 +454,9 @@ mod tests {
         Outbox::new(socket.unwrap().into_split().1, None)
     }
 
-    /// Replies can hold both node data and long child lists by reference. Node data is not charged to the replies,
-    /// because the tree already stores it. A child list takes extra memory, so it must be charged.
+    /// A long child list counts toward the memory limit for unsent replies, because the list takes extra memory. Node
+    /// data does not count, because the tree already stores it. The test checks this for a reply that holds both by
+    /// reference.
     #[tokio::test]
     async fn shared_bytes_that_are_not_part_of_the_tree_count_as_memory_of_replies() {
         const LEN: usize = 1 << 20;
@@ -472,8 +477,8 @@ mod tests {
         let (outbox, limits) = (outbox().await, limits());
         let mut queue = outbox.lock();
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
-        // The push above represents a 10-byte watch event. Now queue a 1000-byte reply without `push`, and push another
-        // event. Only the two events must be counted.
+        // Put a 1000-byte reply between two 10-byte watch events. The client asked for the reply, so only the 20 bytes
+        // of the events count against it.
         queue.rope.put(&[0; 1000]);
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}

@@ -4,8 +4,9 @@ use zebu_store::{Recovered, Store, StoreError};
 use zebu_tree::{Divergence, Settings, Tree};
 use zebu_zab::RecentHistory;
 
-/// Like [`zebu_recovery::restore`], but also logs if the tree does not match the digests in the log, or if the snapshot
-/// may contain changes that the log lacks.
+/// Loads the tree with [`zebu_recovery::restore`], and reports two kinds of problem. A mismatch between the tree and
+/// the digests in the transaction log is reported as an error message. A snapshot that may contain changes missing from
+/// the transaction log is reported as a warning.
 ///
 /// # Errors
 /// If the data files cannot be trusted.

@@ -20,14 +20,14 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections that the node thread writes to after each batch of events. The limit keeps the writing
-/// down to a few milliseconds, even if 100,000 clients must be notified of one change. The remaining connections are
-/// served after later batches. The writing keeps up with new requests, because a batch holds requests from at most 2048
-/// clients.
+/// Maximum number of connections that the node thread writes to after each batch of events. Any other connections wait
+/// until after a later batch. With this limit, the thread spends only a few milliseconds on sockets at a time, even if
+/// 100,000 clients must be notified of one change. The limit is high enough to keep up with new requests, because a
+/// batch holds requests from at most 2048 clients.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
-/// Carries out the node thread's decisions about connections: appends output to their outboxes, and remembers which
-/// connections have output to write.
+/// Delivers the node thread's replies and watch events to clients. Queues them in each connection's outbox, and tracks
+/// which connections need to be flushed.
 pub(crate) struct Replies {
     shared: Arc<Shared>,
     /// Connections that have output to write.
@@ -43,8 +43,8 @@ pub(crate) struct Replies {
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// The most recent consecutive replies to one connection. They are not yet reflected in that connection's counters;
-    /// [`Replies::finish_run`] updates the counters for all of them at once.
+    /// Pending update to the counters of the connection that was answered last. Consecutive replies to that connection
+    /// accumulate here until [`Replies::finish_run`] applies the update.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush.
     sent: u64,
@@ -52,11 +52,12 @@ pub(crate) struct Replies {
     sent_bytes: usize,
     /// Total length of the watch events sent since the last flush, without their four-byte length prefixes.
     event_bytes: usize,
-    /// Number of writes since the last flush that were not answered because their clients had closed the connections.
+    /// Number of write requests that got no reply because the client had disconnected. Reset at each flush.
     unanswered: u64,
     read_latency: Run,
     /// Latency samples for the metric `read_commitproc_time_ms`, which covers reads that had to wait for an earlier
-    /// request. Every read that the node thread answers is of this kind, so the samples equal those in `read_latency`.
+    /// request. The samples equal those in `read_latency`, because a read goes to the node thread only if it has to
+    /// wait. Other reads are answered by the connection's own thread.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -130,8 +131,8 @@ impl Outputs<ConnHandle> for Replies {
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
-        // The connection's task may be waiting for `in_flight` to drop to zero. Add the connection to `noted`, so that
-        // `write_out` wakes the task.
+        // Schedule the connection for the next flush, which wakes its task. The task may be waiting until no requests
+        // are in flight.
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push_back(conn.clone());
         }
@@ -199,12 +200,12 @@ impl Replies {
         }
     }
 
-    /// Records the details of an event needed for the statistics and the slow-request log. Called before the node
-    /// handles the event.
+    /// Looks at an event before the node handles it, to collect data for the statistics and the slow-request log.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // The statistics of a new session need an up-to-date `last_zxid`. Applying a transaction normally updates
-            // it, but creating a local session involves no transaction.
+            // Refresh `last_zxid`, because it is recorded in the connection's statistics when the session is created.
+            // Normally, the transaction that creates the session refreshes it, but a local session has no such
+            // transaction.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {
@@ -294,8 +295,8 @@ impl Replies {
         }
     }
 
-    /// If the most recent packet was a watch event, adds its length to `event_bytes`. After a reply, this adds nothing,
-    /// because `sent_bytes` was reset to zero when the reply was counted.
+    /// Adds the length of the most recent packet to the total for watch events. Has no effect if that packet was
+    /// already counted as a reply.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);

@@ -27,9 +27,9 @@ const READS_PER_LOCK: usize = 256;
 /// copy. Requests for longer lists are answered by the connection's own thread, after all earlier replies.
 const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 
-/// Limit on the total size of the child lists and ACLs that the node thread copies into replies for one connection's
-/// pending requests. A single socket read can bring thousands of requests, and the node thread cannot postpone their
-/// replies. Without this limit, the replies could pile up until the server had to close the connection.
+/// Maximum bytes of child lists and ACLs that one connection may have pending on the node thread, summed over all its
+/// replies. A single socket read can bring thousands of requests, and the node thread cannot postpone their replies.
+/// Without this limit, the replies could pile up until the server had to close the connection.
 const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 
 /// A connection releases its read lock on the tree after copying this many bytes into replies. The limit keeps writers
@@ -193,7 +193,7 @@ impl Turn<'_> {
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
             // Keep reading until one complete request has arrived, even though the server is throttling. The server can
-            // measure how long a request waits only after the whole request has been received.
+            // reject requests that wait too long, and it can start timing a request only once the request is complete.
             return None;
         }
         self.submit();
@@ -204,8 +204,8 @@ impl Turn<'_> {
         // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
         // shared capacity. The caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
-        // The connection is about to wait, so mark it as paused for the statistics. `pause_if_in_flight` has done so
-        // only if the connection has requests in flight.
+        // The connection is about to wait. Make sure that the statistics show it as paused, even if it has no requests
+        // in flight.
         self.conn.is_paused.store(true, Ordering::Release);
         if is_throttled && has_request {
             self.is_throttled = true;
@@ -214,8 +214,9 @@ impl Turn<'_> {
         Some(Flow::Wait)
     }
 
-    /// Handles the requests at the start of `bytes`. One call answers a series of reads, collects a series of requests
-    /// for the node thread, or handles a single request of another kind.
+    /// Handles one or more requests from the start of `bytes`. Consecutive reads are answered together, and consecutive
+    /// requests for the node thread are batched together. Other requests, such as authentication, are handled one per
+    /// call.
     fn run(&mut self, bytes: &[u8]) -> Handled {
         let frame = match RequestFrame::first(bytes, self.shared.frame_bytes_max) {
             Ok(Some(frame)) if self.admit_size(frame.bytes()) => frame,
@@ -283,9 +284,9 @@ impl Turn<'_> {
         })
     }
 
-    /// Returns how many bytes of child names or ACL entries the node thread would have to copy to answer a request.
-    /// Returns `None` if the request would take the node thread too long. The connection's own thread then answers it,
-    /// once all earlier requests have been answered.
+    /// Estimates the cost of answering a request on the node thread, as the bytes of child names or ACL entries to
+    /// copy. Returns `None` if the request is too expensive for that thread. The connection's own thread then answers
+    /// it, once all earlier requests have been answered.
     fn node_cost(&self, frame: &RequestFrame<'_>) -> Option<u32> {
         if is_costly(frame.op) || sets_watches(frame.op) && frame.body.len() > NODE_WATCHES_BYTES_MAX {
             return None;
@@ -378,9 +379,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // Charge the whole reply to the memory limit. Unlike node data, a long child list needs memory outside
-                // the tree. Replies can share a list, but assume that they do not: the children may change from one
-                // reply to the next.
+                // A long child list takes extra memory, unlike node data, so the whole reply counts toward the memory
+                // limit. Several replies might share one list. Do not rely on that, because the children can change
+                // between replies.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
@@ -467,17 +468,17 @@ impl Turn<'_> {
             flow = Flow::Wait;
         }
         if is_unfinished && !self.shared.queue.is_reader_asleep() {
-            // Yield the CPU, because the node thread may be waiting for it. This thread never blocks while it works
-            // through a long request, so the kernel would otherwise not switch threads until its next timer tick, often
-            // 4 ms away.
+            // Yield, in case the node thread is waiting to run on this CPU. The current thread never blocks during a
+            // long request. Without the yield, the kernel would not switch threads until its next timer tick, often 4
+            // ms away.
             std::thread::yield_now();
         }
         (used, flow)
     }
 
-    /// Collects consecutive requests into a batch for the node thread. `bytes` holds the unhandled requests, and
-    /// `frame` is the first of them, already parsed. `list_bytes` is the size of any child list or ACL in the first
-    /// request's reply, as computed by [`Self::node_cost`].
+    /// Collects consecutive requests from `bytes` into a batch for the node thread. `frame` is the first request,
+    /// already parsed. `list_bytes` is that request's cost according to [`Self::node_cost`], and counts toward the
+    /// limit `NODE_LISTS_BYTES_MAX`.
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
         let mut used = 0;
         let mut flow = Flow::Read;

@@ -97,8 +97,8 @@ impl Server {
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
         let load = || recovery::restore(&store, settings, recent_count);
-        // While the data is loading, a separate thread normally turns away connecting clients. Skip this for a new data
-        // directory, because loading it takes less time than starting that thread.
+        // Loading can take a while, so start a thread that rejects clients in the meantime. A new data directory needs
+        // no such thread: it loads in less time than the thread would take to start.
         let (tree, recovered, recent) = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,
@@ -183,8 +183,9 @@ impl Server {
             room: Mutex::new(room),
             metrics_address: None,
         };
-        // Rebind `starting` after `server`, so that it is dropped first on an error. Dropping `server` waits for the
-        // node thread, which cannot exit while it is still waiting on `starting`.
+        // This rebinding changes the drop order: on an error, `starting` is dropped before `server`. The opposite order
+        // would deadlock. Dropping `server` joins the node thread, and during startup that thread exits only once
+        // `starting` is dropped.
         let starting = starting;
         if let Some(audit) = &server.shared.audit {
             audit.server(ServerEvent::Started);
@@ -220,7 +221,7 @@ impl Server {
     #[must_use]
     pub fn client_address(&self) -> SocketAddr {
         let [plain, secure] = self.addresses();
-        // The default is never used, because `Server::start` opens at least one port.
+        // The fallback to port 0 is never used, because `Server::start` opens at least one port.
         plain.or(secure).unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))
     }
 
@@ -295,9 +296,9 @@ impl Drop for Server {
     }
 }
 
-/// Waits until no other thread holds the shared state, which includes the lock on the data directory. After a stop or a
-/// failed start, a thread may still be ending, receiving a tree or freeing memory. Without this wait, the next server
-/// could fail to open the directory.
+/// Waits for other threads to release the shared state, which includes the lock on the data directory. Otherwise, the
+/// next server could fail to open the directory. Threads can briefly outlive a stop or a failed start, for example
+/// while they receive a tree or free memory.
 fn wait_for_release(shared: &Arc<Shared>) {
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     while Arc::strong_count(shared) > 1 && Instant::now() < deadline {

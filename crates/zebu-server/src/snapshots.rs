@@ -39,9 +39,11 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// Keeps the log from filling its disk, if it has a disk of its own. Normally, the larger the tree, the more the log
-/// must grow before the next snapshot. This divisor caps the required growth at one eighth of the disk's free space.
-/// The cap is needed because a log file can be deleted only after several newer snapshots exist.
+/// A snapshot is never postponed for more log growth than 1/8 of the free space on the log's disk. This constant is the
+/// divisor. It applies only if the log has its own disk.
+///
+/// Normally, the larger the tree, the more the log must grow before the next snapshot. Without this cap, the log could
+/// fill its disk, because a log file can be deleted only after several newer snapshots exist.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -146,15 +148,16 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// Threshold for the number of transactions since startup, derived from `snapCount`. Exceeding either this
-    /// threshold or `log_bytes` triggers a snapshot, provided that the log has grown enough relative to the tree size
-    /// (see `growth`).
+    /// The next snapshot is due when the server's running total of transactions exceeds this value. After each
+    /// snapshot, the value is set to the current total plus 50 to 100% of `snapCount`. The log must also have grown
+    /// enough: see `growth`.
     txns: u64,
-    /// Threshold for the number of bytes logged since startup, derived from `snapSizeLimitInKb`.
+    /// The next snapshot is also due when the running total of logged bytes exceeds this value. It is set like `txns`,
+    /// but from `snapSizeLimitInKb`. The `growth` condition applies here too.
     log_bytes: u64,
-    /// The minimum log growth before the next snapshot. The first number is the baseline: the total bytes logged at the
-    /// time of the last snapshot. The second is the approximate growth required, as a percentage of the tree size.
-    /// `None` after startup, when the baseline is unknown.
+    /// Postpones the next snapshot until the log has grown enough. `(start, percent)` means that the log must grow by
+    /// about `percent` percent of the tree size, counting from `start`. `start` is the running total of logged bytes at
+    /// the last snapshot. The field is `None` after startup, when that total is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -272,7 +275,7 @@ impl Snapshots {
         self.draw(txns, log_bytes);
     }
 
-    /// Skips a snapshot that is due or requested, because the disk has no room for it.
+    /// Skips a scheduled or requested snapshot. Called when the disk is too full to write it.
     pub(crate) fn leave_out(&mut self, [txns, log_bytes]: [u64; 2], request: Option<Request>) {
         self.draw(txns, log_bytes);
         if let Some(Request { asker, begun }) = request {
@@ -567,7 +570,8 @@ mod tests {
             };
             let written = std::thread::scope(|scope| {
                 let writing = scope.spawn(|| write_capture(shared, &work, taken));
-                // Wait until the snapshot thread is blocked waiting for its last transaction to be logged.
+                // Spin until the snapshot thread blocks. It cannot finish until the snapshot's last transaction is in
+                // the log.
                 while work.changed.notify_all() == 0 {
                     assert!(!writing.is_finished(), "the log lacks a transaction of the snapshot");
                     std::thread::yield_now();

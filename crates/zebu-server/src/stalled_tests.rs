@@ -168,7 +168,8 @@ fn requests_that_waited_for_longer_than_their_session_lives_are_dropped_with_the
     let running = start(|config| {
         throttle_one(config);
         config.request_throttle.stale_latency_check = true;
-        // Allow short session timeouts, but use long ticks, so that no session expires during the test.
+        // The test needs a session with a 1 ms timeout that does not actually expire. Sessions expire only at a tick,
+        // so make the ticks very long.
         config.sessions.min_timeout_ms = 1;
         config.tick_time_ms = 600_000;
     });

@@ -113,8 +113,8 @@ struct Judge {
     /// Whether any connection is waiting for memory to receive a large request. This happens when partly received
     /// requests occupy the memory set aside for that purpose.
     is_crowded: bool,
-    /// Time limit for a client to request a session, in milliseconds. Also the interval at which silent connections are
-    /// checked.
+    /// Time limit for a client to request a session, in milliseconds. Session deadlines are also rounded up to a
+    /// multiple of this value when deciding whether a client has been silent for too long.
     interval_ms: u64,
     closes_silent: bool,
 }
@@ -128,8 +128,9 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // Treat the client as alive even though no pings were seen. The server stops reading from a client that has a
-        // backlog of replies, or whose next request or reply is waiting for memory.
+        // Keep the session alive while the server itself is not reading from the client, because the client's pings
+        // cannot get through. The server stops reading while the client works through a backlog of replies, or while
+        // memory is too short for the next request or reply.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);

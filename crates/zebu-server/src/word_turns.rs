@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 
 /// Locks for slow four-letter commands, one for each kind.
 pub(crate) struct WordTurns {
-    /// Lock for four-letter commands that read the file system.
+    /// Held while a four-letter command reads the file system, so that only one such command runs at a time.
     pub(crate) files: Arc<Semaphore>,
     /// Lock for four-letter commands that list connections, sessions or watches.
     pub(crate) listings: Arc<Semaphore>,

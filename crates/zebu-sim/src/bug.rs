@@ -62,8 +62,8 @@ pub enum Bug {
     LastSeenReported,
     /// ZOOKEEPER-261, 2325: a server votes even though its disk was wiped.
     WipedVotes,
-    /// A server whose disk was wiped restarts partway through synchronization, and votes. It has received the leader's
-    /// tree by then, but not the leader's epoch.
+    /// A server votes before it has fully recovered from a disk wipe. This happens if it restarts after receiving the
+    /// leader's tree, but before receiving the leader's epoch.
     HalfRefilledVotes,
     /// After a write or fsync fails, a server retries it in a new file instead of stopping.
     FailedFsyncRetried,
@@ -115,11 +115,11 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server loses track of a configuration change that is in its log. Suppose that change A is logged, and a later
-    /// change B is saved but never reaches the log. When the server discards B, it should fall back to A, but does not.
+    /// A server loses track of a configuration change that is in its log. Suppose that change A is in the log, and a
+    /// later change B is proposed but never logged. When the server discards B, it should fall back to A, but does not.
     LoggedListReplaced,
-    /// A server forgets a configuration change while it is receiving the leader's tree. That is too early: the change
-    /// remains in the server's log until the tree has been saved.
+    /// A server drops a proposed configuration change as soon as the leader sends an older configuration. A correct
+    /// server waits until it has saved the leader's tree, because until then the change is still in its own log.
     LoggedListDropped,
     /// A follower forwards a delayed write from an observer, even though the client that sent it has since moved to
     /// another server.

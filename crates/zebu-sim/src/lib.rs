@@ -82,8 +82,8 @@ pub struct Plan {
     pub fault_ms_max: u64,
     /// Maximum interval between injected disk space shortages, in virtual milliseconds. `None` disables them.
     pub low_disk_ms_max: Option<u64>,
-    /// Maximum total size, in bytes, of the transactions that a server has not yet logged. This limits how far its disk
-    /// may fall behind the rest of the ensemble.
+    /// Maximum total size, in bytes, of the transactions waiting to be written to a server's log. This backlog grows
+    /// when the server's disk is slow and the other servers commit without it.
     pub unlogged_bytes_max: usize,
     /// The zxid counter value at which a leader runs out of zxids and a new epoch must begin. `None` uses the real
     /// limit.
@@ -371,7 +371,7 @@ pub struct Report {
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
     pub recovery_ms: u64,
-    /// Time it took for a server with free disk space to become leader after some disks became nearly full, in virtual
+    /// Time from when some disks became nearly full until the leader was a server with free space, in virtual
     /// milliseconds.
     pub way_ms: u64,
 }

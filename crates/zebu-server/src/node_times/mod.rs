@@ -146,8 +146,8 @@ impl NodeTimes {
             LeaderMessage::Proposal { zxid, txn } | LeaderMessage::Inform { zxid, txn } => Some((*zxid, &txn[..])),
             _ => None,
         });
-        // Followers receive transactions as PROPOSAL packets, and observers as INFORM packets. So if `said` has no
-        // proposal, any transactions in it were sent to an observer.
+        // The packet type shows this server's role: transactions reach a follower as PROPOSAL packets, and an observer
+        // as INFORM packets.
         let is_observer = !said
             .iter()
             .any(|message| matches!(message, LeaderMessage::Proposal { .. }));

@@ -44,24 +44,24 @@ pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
     /// Total number of entries removed from the front of `portions` so far.
     removed: usize,
-    /// The number of transaction batches that have reached each `Stage` so far. The counts include batches that are no
-    /// longer in `portions`.
+    /// For each `Stage`, the total number of transaction batches that have reached it. Batches that have since been
+    /// removed from the queue still count.
     reached: [usize; 4],
 }
 
 impl TxnsInFlight {
-    /// Starts timing `txns`, which must come after all transactions added earlier. Transactions with about the same
-    /// timestamp are grouped into a batch (a [`Portion`]). Each new batch is passed to `measure`, so that the caller
-    /// can record its latency. `arrived` is the time of receipt from the leader, or `None` if this server created the
-    /// transactions.
+    /// Starts timing `txns`, which must be newer than all transactions added so far. Transactions with about the same
+    /// timestamp are timed together, as one batch. Calls `measure` for each new batch, so that the caller can record
+    /// its latency. `arrived` is when this server received the transactions from the leader, or `None` if it created
+    /// them itself.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,
         arrived: Option<WallMillis>,
         mut measure: impl FnMut(&Portion),
     ) {
-        // Start a new group of transactions in every call, because the groups from earlier calls may already have
-        // reached a later processing stage.
+        // Never add transactions to a batch from an earlier call. That batch may already have been logged or committed,
+        // while the new transactions have not.
         let mut newest: Option<Portion> = None;
         for (at, (zxid, txn)) in txns.enumerate() {
             if let Some(portion) = &mut newest

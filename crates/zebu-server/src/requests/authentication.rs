@@ -78,9 +78,9 @@ impl Turn<'_> {
         let address = Host(self.conn.peer.ip()).to_string();
         let ensemble_names = self.shared.config.auth.ensemble_names.as_ref();
         let proved = match Request::decode(OpCode::Auth, frame.body) {
-            // The `ensemble` scheme does not identify the client; it only keeps out clients of other ensembles. Such a
-            // client gets no error reply, because it would then give up instead of trying another server. Source:
-            // `EnsembleAuthenticationProvider`.
+            // The `ensemble` scheme does not identify the client. It only checks that the client has reached the right
+            // ensemble. On a mismatch, close the connection without a reply, so that the client tries another server.
+            // An error reply would make the client give up. Source: `EnsembleAuthenticationProvider`.
             Ok(Request::Auth { scheme, auth }) if scheme == "ensemble" && ensemble_names.is_some() => {
                 let name = auth.unwrap_or_default();
                 let counts = &self.shared.stats.requests;

@@ -8,8 +8,9 @@ use super::{Flow, Handled, Turn};
 use crate::stats::Reading;
 
 impl Turn<'_> {
-    /// Drops throttled requests that have waited longer than the session timeout, because the client has abandoned this
-    /// connection. Returns whether they are dropped. Source: `RequestThrottler.run`, `Request.isStale`.
+    /// Returns whether the caller must close the connection and drop its throttled requests. That is the case if they
+    /// have waited longer than the session timeout, and the check is enabled. A client does not wait that long for a
+    /// reply. Source: `RequestThrottler.run`, `Request.isStale`.
     pub(super) fn drop_if_stale(&self, waited_ms: u64) -> bool {
         let throttle = &self.shared.config.request_throttle;
         let is_stale = throttle.drop_stale && throttle.stale_latency_check && waited_ms > self.handle.timeout_ms();

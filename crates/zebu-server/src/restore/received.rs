@@ -24,12 +24,12 @@ const VERSION_DIR: &str = "version-2";
 /// to replay. Zero has an advantage if the file is incomplete: the storage layer skips the file instead of failing, and
 /// `load` can report the problem itself.
 const ZXID: Zxid = Zxid::ZERO;
-/// Free disk space that must remain while a snapshot is being received, in bytes, in addition to the disk space
-/// reserve. Checked before each chunk is written.
+/// Free disk space required before each chunk of a received snapshot is written, in bytes. Space that the server keeps
+/// in reserve does not count as free.
 const PORTION_BYTES: u64 = 1 << 20;
 
-/// Receives a snapshot in chunks from the `portions` channel, and returns its tree. `None` marks the end of the
-/// snapshot.
+/// Receives a snapshot and returns its tree. The sender passes each chunk through the `portions` channel, and sends
+/// `None` after the last chunk.
 pub(super) fn receive(shared: &Shared, mut portions: mpsc::Receiver<Option<Bytes>>) -> Result<Tree, RestoreError> {
     let folder = Folder::create(shared).map_err(|error| RestoreError::Disk(error.to_string()))?;
     let path = folder.0.join(VERSION_DIR).join("received");

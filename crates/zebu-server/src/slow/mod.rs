@@ -17,8 +17,8 @@ use crate::config::Config;
 
 mod spans;
 
-/// Maximum number of slow requests that are logged individually in each period of `INTERVAL_MS`. For the rest, only
-/// their number is logged.
+/// Maximum number of slow requests that get their own log line per `INTERVAL_MS`. Further slow requests are only
+/// counted, and the count is logged.
 const LINES_MAX: u64 = 10;
 const INTERVAL_MS: u64 = 10_000;
 /// Maximum length of a logged path, in characters. Longer paths are truncated.
@@ -59,7 +59,7 @@ impl Marks {
         }
     }
 
-    /// Returns the time at which transaction `zxid` reached this stage.
+    /// Returns the time that was recorded for transaction `zxid`.
     fn time_of(&self, zxid: Zxid) -> Option<Millis> {
         let at = self.0.partition_point(|(last, _)| *last < zxid);
         self.0.get(at).map(|(_, time)| *time)
@@ -407,7 +407,8 @@ mod tests {
         }
         let logged = slow.found.iter().filter(|found| found.is_logged).count() as u64;
         assert_eq!(logged, LINES_MAX);
-        // Ten requests are logged, and 25 are sampled for export to OpenTelemetry. Two requests are in both groups.
+        // Of the 100 slow requests, the first 10 are logged, and every fourth is sampled for OpenTelemetry, which makes
+        // 25. Two requests are both logged and sampled.
         assert_eq!(slow.found.len(), 10 + 25 - 2);
     }
 

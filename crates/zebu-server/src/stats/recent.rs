@@ -1,4 +1,4 @@
-//! Determines which values a histogram has counted in the last few minutes.
+//! Provides a sliding window over a histogram, covering the last few minutes.
 //!
 //! A histogram counts all values since the last reset, and its counts are copied every two minutes. Subtracting the
 //! oldest copy from the current counts gives the recent values. Trailing empty buckets are not copied.

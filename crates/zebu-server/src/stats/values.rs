@@ -153,8 +153,8 @@ const STEPS: usize = 8;
 /// last bucket also counts all larger values.
 const BUCKETS: usize = 16 + 28 * STEPS;
 
-/// Minimum, maximum, sum and count of measured values, with a histogram. Quantiles from the histogram are accurate to
-/// within one eighth.
+/// Minimum, maximum, sum and count of measured values, with a histogram. Quantiles from the histogram have a relative
+/// error of at most 12.5%.
 #[derive(Default)]
 pub(crate) struct Distribution {
     summary: Summary,
@@ -278,8 +278,8 @@ fn bucket_max(bucket: usize) -> u64 {
     (((STEPS + step + 1) as u64) << (power - 3)) - 1
 }
 
-/// Batches one thread's updates to a `Distribution`. Counts how often the same value is measured in a row, and then
-/// updates the distribution once for the whole run.
+/// Batches one thread's updates to a `Distribution` by merging consecutive equal values. For example, the measurements
+/// 3, 3, 3 become a single update with the value 3 and a count of three.
 #[derive(Default)]
 pub(crate) struct Run {
     value: u64,

@@ -33,7 +33,7 @@ pub(super) struct Replaced {
 struct Found {
     /// Number of references from unsent replies.
     replies: usize,
-    /// Number of all references to the value: those from replies, plus one if the value is still in the tree.
+    /// Total number of references to the value: those from replies, plus one if the value is still in the tree.
     holders: usize,
 }
 
@@ -70,7 +70,7 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Subtracts the memory that was freed since the last measurement, because replies were sent or connections were
+    /// Lowers the last measurement to account for replies that have since been sent and connections that have since
     /// closed. Otherwise, the server would still seem short of memory, and would keep closing connections until the
     /// next measurement.
     fn forget_freed(&mut self, shared: &Shared) {

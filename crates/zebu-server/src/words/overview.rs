@@ -1,4 +1,5 @@
-//! Answers `srvr` and `stat`, and the four-letter words with very short replies: `hash`, `srst`, `gtmk` and `stmk`.
+//! Answers the four-letter words that give an overview of the server: `srvr` and `stat`. Also answers `hash`, `srst`,
+//! `gtmk` and `stmk`, which have very short replies.
 
 use std::fmt::Write;
 use std::sync::Arc;

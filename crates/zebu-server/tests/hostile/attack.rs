@@ -68,7 +68,8 @@ impl Attack {
         Ok(stream)
     }
 
-    /// Like [`Attack::wait_for_all`], but keeps a connection open during the wait.
+    /// Like [`Attack::wait_for_all`], but borrows the attacker's socket. The borrow ensures that the socket stays open,
+    /// so that the attack continues during the wait.
     pub(crate) async fn wait_for_all_with(&self, _: &TcpStream) {
         self.wait_for_all().await;
     }

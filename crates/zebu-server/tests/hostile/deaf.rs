@@ -1,4 +1,4 @@
-//! Attacks with clients that send many requests and never read the replies.
+//! Tests in which hostile clients send many requests and never read the replies.
 
 use std::io;
 

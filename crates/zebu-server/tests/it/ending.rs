@@ -12,7 +12,7 @@ use crate::{Running, start};
 const CLIENTS: usize = 8;
 /// Number of requests that each client keeps in flight.
 const WINDOW: u64 = 50;
-/// Time limit for the server to stop. The limit would be exceeded if the server waited for clients to read their last
+/// Time limit for the server to stop. It is short enough to catch a server that waits for clients to read their last
 /// replies.
 const ENDS_WITHIN: Duration = Duration::from_secs(4);
 

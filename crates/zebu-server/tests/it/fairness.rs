@@ -14,9 +14,9 @@ const PIECE: usize = 10_000;
 const REPLY_BYTES: u64 = 20;
 /// Number of requests that each of the other clients sends, one at a time.
 const ROUNDS: usize = 31;
-/// Fairness limit. In each round, the test counts the replies that the flooding client receives while another client
-/// waits for one reply. The median count must stay within this limit. An unfair server would exceed it by far, with at
-/// least 128 consecutive reads from the flooding client's socket at about 7,000 requests per read.
+/// Maximum number of replies that the flooding client may receive while another client waits for one reply. The limit
+/// applies to the median over all rounds. An unfair server would be far above it: it would read the flooding client's
+/// socket at least 128 times in a row, and each read brings about 7,000 requests.
 const ANSWERS_MAX: u64 = 100_000;
 
 /// Stops the flooding client when dropped. Otherwise, a failing test would wait for this client's threads forever.

@@ -44,8 +44,9 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// Creates one node under `folder` for each permission, using the client `anybody`. Each node's ACL has a single entry,
-/// which grants that permission to `id`. Returns which operations `client` can perform on each node.
+/// Returns which operations `client` can perform when an ACL grants just one permission to the identity `scheme:id`.
+/// Each permission is tried on its own node under `folder`. `anybody` is a second client, used only to set up those
+/// nodes.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
     PERMISSIONS.map(|permission| {

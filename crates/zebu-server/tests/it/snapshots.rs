@@ -99,7 +99,7 @@ fn snapshots_and_new_log_files_are_created_under_load() {
     let running = start(configure);
     check(running, |dir| {
         let (logs, snapshots) = (zxids(dir, "log"), zxids(dir, "snapshot"));
-        // Count only snapshots that were followed by a new log file.
+        // Taking a snapshot should also start a new log file. Count the snapshots for which a newer log file exists.
         let between = snapshots
             .iter()
             .filter(|snapshot| logs.iter().any(|log| log > *snapshot))

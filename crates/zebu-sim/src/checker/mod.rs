@@ -109,19 +109,20 @@ impl Checker {
     }
 
     /// Checks a newly established leader. Its epoch must have no other leader (invariant I1), and its history must
-    /// begin with all committed transactions (invariant I3). The rest of its history then counts as committed too.
+    /// begin with all committed transactions (invariant I3).
     ///
-    /// That remainder must be a prefix of the previous leader's uncommitted proposals. Uncommitted proposals from older
-    /// leaders are not allowed. The previous leader took over without them, so they are lost for good.
+    /// Any further transactions in its history now count as committed too. They must be the previous leader's
+    /// uncommitted proposals, in order and without gaps, though the last ones may be missing. Uncommitted proposals
+    /// from older leaders are not allowed: the previous leader took over without them, so they are lost for good.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // A leader can be paused just before it learns that a quorum has accepted its history. By the time it resumes,
-        // the quorum may follow a newer leader. No server will follow the old leader again, so it need not have the
-        // transactions that were committed in later epochs.
+        // Exempt an outdated leader from having the transactions that were committed in later epochs. Such a leader was
+        // paused just before it learned that a quorum had accepted its history, and a newer leader took over in the
+        // meantime. The exemption is safe, because no server will follow the outdated leader again.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -285,9 +286,9 @@ impl Checker {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks invariant I14: a client's reads reflect all the writes that it sent earlier. A write is exempt if it was
-    /// committed in a later epoch than that of the server that answered the read. That server had not yet learned of
-    /// the new leader.
+    /// Checks invariant I14: a client's reads reflect all the writes that it sent earlier. There is one exception: a
+    /// server that is still in an old epoch may miss a write from a newer epoch. That server has not yet learned of the
+    /// new leader.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();
         let mut records = self.reference.records();
@@ -305,7 +306,8 @@ impl Checker {
     pub(crate) fn close_answered(&mut self, session: SessionId, zxid: Zxid, may_be_local: bool) -> Verdict {
         let record = self.reference.record(zxid);
         let is_closed = record.is_some_and(|record| {
-            // The leader may have expired the session at the same time.
+            // Accept an error transaction too: the leader may have expired the session just as the client was closing
+            // it.
             record.session == session && (record.op == OpCode::CloseSession || record.err.is_some())
         });
         if is_closed || may_be_local {

@@ -21,8 +21,8 @@ pub(super) struct Reference {
     pub(super) sessions: Sessions,
 }
 
-/// A node's state after a transaction: its data and the transaction that set the data, or `None` if the node does not
-/// exist.
+/// One version of a node: `(zxid, state)`, where `zxid` is the transaction that produced this version. `state` holds
+/// the node's data and the zxid of the last data change, or is `None` if the node does not exist.
 type Version = (Zxid, Option<(Vec<u8>, Zxid)>);
 
 /// The result of a transaction.
@@ -145,7 +145,8 @@ impl Reference {
         Ok(fingerprint(&self.tree))
     }
 
-    /// Returns a node as it was after a transaction.
+    /// Looks up the node at `path` as of transaction `zxid`. Returns its data and the zxid of the last data change, or
+    /// `None` if the node did not exist then.
     pub(super) fn at(&self, path: &str, zxid: Zxid) -> Option<&(Vec<u8>, Zxid)> {
         let versions = self.versions.get(path)?;
         let end = versions.partition_point(|(at, _)| *at <= zxid);

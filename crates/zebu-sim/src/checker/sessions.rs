@@ -1,6 +1,6 @@
-//! Checks sessions and their nodes (I8). An ephemeral node exists from its creation until its session's close is
-//! committed, unless it is deleted earlier. A session's requests take effect in order, and only once each. Sequential
-//! node names are unique.
+//! Checks sessions and their nodes (invariant I8). An ephemeral node exists until it is deleted, or until the
+//! transaction that closes its session is committed. A session's requests take effect in order, and never twice.
+//! Sequential node names are unique.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,8 +146,8 @@ impl Sessions {
             return Err(format!("it is given session {session}, which nobody has made"));
         }
         match self.closed.get(&session) {
-            // Resuming a closed session is a violation, unless the session was closed in a later epoch than the
-            // server's. In that case, the server may not know yet that there is a new leader.
+            // A client must not be able to resume a closed session. There is one exception: a server that is still in
+            // an old epoch may not know that a newer leader has closed the session.
             Some((at, zxid)) if *at < given.since && given.epoch.is_none_or(|epoch| epoch >= zxid.epoch()) => {
                 Err(format!(
                     "it goes on with session {session} that ended at {at} ms, before it came at {} ms (I8)",

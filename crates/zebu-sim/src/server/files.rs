@@ -48,8 +48,8 @@ pub(crate) fn received(dump: &Dump) -> Tree {
     let mut loader = Loader::new(Settings::default());
     let mut at = 0;
     loop {
-        // The tree is in the snapshot file format and ends with that format's end marker. Unlike a tree in the network
-        // format, it is not followed by a signature.
+        // Stop at the end marker, and do not expect a signature after it. The simulator sends trees in the snapshot
+        // file format, and only the network format has a signature.
         let (part, used) = match stream.decode(&dump.bytes[at..]) {
             Ok(Some(part)) => part,
             Ok(None) => break,

@@ -50,7 +50,8 @@ impl Kept {
     }
 }
 
-/// Simulated conditions for one call into the server's protocol code: the time, disk faults and power failures.
+/// The simulated time, disk faults and power failures that a server sees. The simulator supplies them each time it
+/// calls the server's protocol code.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Conditions {
     pub(crate) now: Now,
@@ -128,21 +129,23 @@ pub(crate) struct Machine {
     pub(crate) has_acked_history: bool,
     /// Whether this server writes its files the way a Java server does.
     pub(crate) is_java: bool,
-    /// Whether to inject frequent power failures while this server saves the tree or transactions that it receives
-    /// during synchronization.
+    /// Whether to inject frequent power failures during synchronization, while this server is saving data from the
+    /// leader.
     pub(crate) is_interrupted: bool,
     /// Whether some transactions may exist only in memory, because observers are configured not to write a log.
     pub(crate) may_skip_log: bool,
     /// Whether this server acknowledges each transaction individually during synchronization, before it acknowledges
     /// `NEWLEADER`.
     pub(crate) acknowledges_early: bool,
-    /// The injected fault, if any. The next field holds the state needed to simulate the fault.
+    /// The injected fault, if any.
     pub(crate) bug: Option<Bug>,
+    /// State needed to simulate the injected fault.
     pub(crate) wrong: Wrong,
 }
 
 impl Machine {
-    /// Creates a machine that has loaded `tree` from `store`.
+    /// Creates the simulated environment for a server that is starting. `tree` must already have been loaded from
+    /// `store`.
     pub(crate) fn new(disk: &SimDisk, store: Store, tree: Tree, own: OwnHistory, setup: &Setup) -> Self {
         let last = own.last_zxid;
         let mut replica = Replica::new(tree);
@@ -232,8 +235,8 @@ impl Machine {
         Ok(())
     }
 
-    /// Sometimes schedules a power failure for one of the next few disk operations. Called when the server is about to
-    /// save data from the leader during synchronization.
+    /// Randomly decides whether the power will fail during one of the next few disk operations. Called when the server
+    /// is about to save data from the leader during synchronization.
     fn interrupt(&mut self) {
         if self.is_interrupted && !self.conditions.is_healed && self.random.once_in(2) {
             let operation = self.disk.operations() + self.random.below(12);
@@ -349,7 +352,8 @@ impl Machine {
         self.transfers.contains_key(&id)
     }
 
-    /// Reads the next chunk of a tree that is being sent. After the last chunk, returns the whole tree.
+    /// Advances the simulated transfer of the tree to learner `id` by one chunk. The chunks accumulate in a buffer.
+    /// Returns the complete encoded tree after the last chunk, and `None` until then.
     pub(crate) fn read_piece(&mut self, id: LearnerId) -> Option<Dump> {
         let transfer = self.transfers.get_mut(&id)?;
         self.receiving.insert(id);
@@ -480,9 +484,9 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // A learner advances `currentEpoch` in steps as it logs the leader's transactions. If `epoch` is still below
-        // `acceptedEpoch`, the learner is only partway through. Sometimes schedule a power failure here, to test
-        // recovery from that unusual on-disk state.
+        // While a learner catches up, it saves the epoch of the transactions it is logging, which can be older than the
+        // leader's epoch that it has accepted. Sometimes schedule a power failure at that point, to test recovery from
+        // this unusual on-disk state.
         if epoch < self.accepted {
             self.interrupt();
         }

@@ -137,8 +137,8 @@ fn members_count_elections_and_messages() {
 /// written since then would be lost.
 #[test]
 fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
-    /// The leader must stay the same for this long. Without a safeguard, the member with the old data would take over
-    /// within this time.
+    /// How long the test checks that the leader does not change. If the member with the old data could take over, it
+    /// would do so within this time.
     const WATCHED: Duration = Duration::from_secs(2);
     let mut members = Members::start(3, |_| {});
     // Each election begins a new epoch.

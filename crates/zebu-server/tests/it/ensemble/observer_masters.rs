@@ -160,7 +160,7 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
         assert_eq!(exists(&mut back, "/mine"), code::OK);
         client = back;
     }
-    // The leader no longer knows the expired session.
+    // The expired session cannot be resumed, because the leader has removed it.
     let refused = silent
         .renew(members.address(OBSERVER))
         .expect("the client receives a response");

@@ -208,7 +208,8 @@ fn jaas(dir: &Path, password: &str) -> PathBuf {
     path
 }
 
-/// Returns a function that makes a member authenticate itself, and require authentication from others.
+/// Returns a function that enables SASL between members in a configuration. The two flags set whether learners and
+/// servers, respectively, require authentication.
 fn authenticate(file: PathBuf, by_learners: bool, by_servers: bool) -> impl Fn(&mut Config) {
     move |config| {
         config.sasl.jaas_file = Some(file.clone());

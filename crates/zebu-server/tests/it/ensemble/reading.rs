@@ -56,7 +56,7 @@ fn read_only_clients_are_served_without_a_quorum() {
         assert_eq!(refused.body, EMPTY_BODY);
     }
     assert_eq!(exists(&mut client, "/new"), code::NO_NODE);
-    // No other server knows this session, but it can be resumed on another connection to this server.
+    // This session exists only on this server. The client can still resume it on a new connection to the same server.
     let mut back = Client::shake_hands(
         address,
         &Handshake {

@@ -365,8 +365,8 @@ fn make_observers_vote(dir: &Path) {
     fs::write(&file, text.replace(before, &after)).unwrap();
 }
 
-/// Restarts the members in `numbers`. Then checks that member 4 still has the transactions that it received as an
-/// observer, when it kept them only in memory.
+/// Restarts the members in `numbers`, and checks that member 4 has lost no transactions. Member 4 used to be an
+/// observer without a log, so some of its transactions were once only in memory.
 fn has_all_on_disk(members: &mut Members, numbers: &[usize]) {
     for number in numbers {
         members.stop(*number);

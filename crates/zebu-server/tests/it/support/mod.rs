@@ -118,7 +118,7 @@ pub(crate) fn read_all(socket: &mut TcpStream) -> String {
     answer
 }
 
-/// Waits until `holds` returns `true`. Relies on a server or another thread to make the condition true.
+/// Polls `holds` until it returns `true`. Panics after `PATIENCE`, with `what` in the message.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
