@@ -51,8 +51,8 @@ pub(crate) struct Conn {
     has_no_output: AtomicBool,
     /// See [`Conn::awaits_session_since`].
     awaits_session_since: AtomicU64,
-    /// The time at which the client will stop waiting for its session, or 0 if it has not requested one. See
-    /// [`Conn::awaits_session_until`].
+    /// The time at which the client's request for a session times out, or 0 if the client has not sent that request
+    /// yet. See [`Conn::awaits_session_until`].
     awaits_session_until: AtomicU64,
     /// Total bytes written to the socket as of the last periodic check for stalled clients.
     looked_at: AtomicU64,
@@ -220,7 +220,8 @@ impl Conn {
         Millis(self.awaits_session_since.load(Ordering::Relaxed))
     }
 
-    /// Returns the time at which the client will stop waiting for its session, or `None` if it has not requested one.
+    /// Returns the time at which the client's request for a session times out. Returns `None` if the client has not
+    /// sent that request yet.
     pub(crate) fn awaits_session_until(&self) -> Option<Millis> {
         let until = self.awaits_session_until.load(Ordering::Relaxed);
         (until > 0).then_some(Millis(until))

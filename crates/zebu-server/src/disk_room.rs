@@ -14,7 +14,8 @@ use crate::config::Config;
 /// Placeholder for a directory's free space until the first successful measurement.
 const NOT_MEASURED: u64 = u64::MAX;
 
-/// Maximum default reserve, in bytes. Even a fast disk needs a few seconds to write this much data.
+/// Upper bound on the disk space that the server keeps free by default, in bytes. This much is a sufficient safety
+/// margin, because even a fast disk takes a few seconds to fill it.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 /// Interval between measurements while there is plenty of free space.
 const RELAXED: Duration = Duration::from_secs(1);
@@ -33,7 +34,8 @@ struct Place {
     dir: PathBuf,
     /// The configured reserve in bytes; `None` for the default.
     configured: Option<u64>,
-    /// Free space and reserve at the last measurement, in bytes.
+    /// Results of the last measurement, in bytes: how much disk space is free, and how much must remain free for the
+    /// server to accept writes.
     free: AtomicU64,
     reserve: AtomicU64,
 }

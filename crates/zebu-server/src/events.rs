@@ -34,8 +34,8 @@ pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 /// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Receives a message once `step` has been applied to the tree. The channel is closed without a message if the step
-    /// fails, or if the server changes role and cannot be sure that the step took effect.
+    /// Signals that this restore step has been applied to the tree. If the step fails, the channel is closed without a
+    /// message. The channel is also closed if the server changes role and cannot be sure that the step took effect.
     pub(crate) done: SyncSender<()>,
 }
 

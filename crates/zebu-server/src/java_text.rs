@@ -8,7 +8,8 @@ use zebu_proto::WallMillis;
 /// The ZooKeeper release that this server is compatible with, in a form that clients can parse, followed by zebu's own
 /// version.
 const VERSION: &str = concat!("3.9.5-zebu-", env!("CARGO_PKG_VERSION"));
-/// Source timestamp in seconds since 1970-01-01, set by the build script.
+/// The build date, in seconds since 1970-01-01. The build script takes it from `SOURCE_DATE_EPOCH`, the date of the
+/// current commit, or the current time, in that order of preference.
 const SOURCE_SECONDS: &str = env!("ZEBU_SOURCE_SECONDS");
 
 /// Returns the version and build date as shown to clients and monitoring tools: `3.9.5-zebu-0.1.0, built on 2026-02-11

@@ -49,8 +49,8 @@ pub(crate) fn forget_all_watches(shared: &Arc<Shared>) {
     let hash_seed = replica.tree().settings().hash_seed;
     let before = std::mem::replace(&mut *shared.watches.0.lock(), WatchTable::new(hash_seed));
     drop(replica);
-    // Free the old watch table on a new thread, unless the table holds nothing. Starting a thread delays the upcoming
-    // leader election.
+    // Freeing a large watch table is slow, so do it on a new thread. An empty table is dropped right here, because
+    // starting a thread would needlessly delay the upcoming leader election.
     if !before.is_empty() || before.wants_sweep() {
         free(shared, before);
     }

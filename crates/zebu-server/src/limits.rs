@@ -20,7 +20,7 @@ const IN_FLIGHT_BYTES_HARD_MAX: usize = 256 << 20;
 const REQUEST_BYTES: usize = 512;
 /// Maximum size of a connection's unsent replies. When it is exceeded, the server stops reading from the connection.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
-/// Lower limit that replaces [`UNSENT_BYTES_MAX`] while the server-wide total of unsent replies exceeds
+/// A stricter version of [`UNSENT_BYTES_MAX`]. It applies while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_MAX`].
 const UNSENT_BYTES_MAX_UNDER_PRESSURE: usize = 16 << 10;
 const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
@@ -37,9 +37,9 @@ const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
 /// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. Stalled
 /// connections are closed only when memory is short, either for unsent replies or for large incoming requests.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// The server closes a connection that has more than this many unsent bytes. Node data shared with the tree does not
-/// count. Pausing the client's requests is not enough, because output such as watch events still accumulates.
-/// Reconnecting is faster for the client than reading such a backlog.
+/// The server closes a connection that has more than this many unsent bytes. Pausing the client's requests would not
+/// stop the growth, because watch events keep arriving. Closing also helps the client, which can reconnect faster than
+/// it could read such a backlog. Node data shared with the tree does not count toward this limit.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
 /// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
 /// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
@@ -47,8 +47,8 @@ const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
 /// Maximum total size of the large request frames that are being received at the same time. Any further large frames
 /// are left unread in their sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
-/// The server always reads this many bytes of a request frame, even if other connections have used up the memory budget
-/// for large frames.
+/// A connection may read up to this many bytes of a request frame without reserving memory. Small requests therefore
+/// get through even when the memory budget for large frames is used up.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
 /// Memory for large frames is reserved in multiples of this size.
 const ROOM_UNIT: usize = 1 << 10;
@@ -187,8 +187,8 @@ impl Limits {
         after
     }
 
-    /// Updates the server-wide total of node data that unsent replies reference instead of copying. This total is kept
-    /// separately, because the tree holds that data anyway. The arguments and the result are as for [`Limits::unsent`].
+    /// Like [`Limits::unsent`], but for node data that replies share with the tree instead of copying. Shared data has
+    /// its own server-wide total, because the tree keeps that data in memory anyway.
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
         adjust(&self.shared_bytes, counted, unsent);
         unsent
@@ -262,8 +262,9 @@ impl Limits {
     }
 }
 
-/// Memory budget for incoming large frames. A frame's full length is reserved before more than [`PARTIAL_BYTES_MIN`] of
-/// it is read, so a frame with a reservation can always be received in full.
+/// Memory budget for incoming large frames. A connection may read the first [`PARTIAL_BYTES_MIN`] bytes of a frame
+/// freely. To read more, it must reserve memory for the whole frame. Once it has the reservation, it can always finish
+/// receiving the frame.
 pub(crate) struct FrameRoom {
     /// Each permit represents [`ROOM_UNIT`] bytes. Permits are granted first come, first served.
     free: Arc<Semaphore>,

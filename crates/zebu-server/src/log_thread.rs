@@ -167,7 +167,8 @@ mod tests {
     use crate::stalled_tests::{end_of, support};
     use crate::{Config, Server};
 
-    /// Returns a batch containing the server's next transaction, which closes a session.
+    /// Returns a log batch with one transaction. The transaction is produced by advancing the time until the server's
+    /// only session expires.
     fn batch(shared: &Shared) -> LogBatch {
         let replica = shared.replica.read();
         let now = |mono| Now {
@@ -184,8 +185,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let client = support::Client::new(server.client_address(), 30_000);
-        // This writer believes that the log already ends at zxid 1000. The next batch has a lower zxid, which makes the
-        // log thread panic.
+        // Create a log writer that expects zxids above 1000. The batch below has a lower zxid, which makes the log
+        // thread panic.
         let writer = server.shared.store.log_writer(Zxid(1000));
         let mut log = Log::start(&server.shared, writer).unwrap();
         log.hand_over(batch(&server.shared));

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Maximum number of tree entries to scan for children while holding the tree lock. Such a scan takes a few hundred
-/// microseconds. Other clients on the same thread wait that long for each connection that is reading a long list.
+/// Maximum number of tree entries to scan for children before releasing the tree lock. One scan takes a few hundred
+/// microseconds. Each connection that is reading a long child list adds this much latency for the other clients on its
+/// thread.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

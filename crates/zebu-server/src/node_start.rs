@@ -72,7 +72,8 @@ impl StartingAlone {
         Ok((thread, Self { prepared, host }))
     }
 
-    /// Waits until the disk is prepared, at which point the node thread starts serving.
+    /// Waits until the node thread has written the initial snapshot, if one is needed, and removed leftover temporary
+    /// files. The node thread then starts serving.
     ///
     /// # Errors
     /// Any error from [`prepare_disk`].

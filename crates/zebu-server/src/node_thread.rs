@@ -73,7 +73,8 @@ pub(crate) trait Driver: Send + 'static {
     /// Returns whether a snapshot may begin.
     fn may_snapshot(&self) -> bool;
 
-    /// Closes all connections to other servers. The caller uses the returned host to stop log writing and snapshotting.
+    /// Closes all connections to other servers. Returns the `ServerHost`, which owns the log and snapshot writers, so
+    /// that the caller can stop them.
     fn end(self) -> ServerHost;
 }
 
@@ -101,8 +102,8 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
     shared.node_has_ended();
 }
 
-/// The state that a thread must lock in order to handle a batch of events. It contains the driver, which runs the node.
-/// The node thread holds the lock at all times, except while it is waiting for events.
+/// The state needed to handle events, including the server logic (`driver`). A thread must lock this state before it
+/// handles an event. The node thread releases the lock only while it is waiting for events.
 struct Seat<D> {
     shared: Arc<Shared>,
     /// The driver that runs the node. The node thread takes it out at shutdown, leaving `None`.
@@ -253,7 +254,8 @@ fn warn_after_pause(late_ms: u64) {
     }
 }
 
-/// Warns at startup about TTL nodes that look like ephemeral nodes, and about nodes with a missing ACL.
+/// Logs two kinds of problem in the tree at startup. One is TTL nodes that will never expire, because the setting that
+/// enables them is off. The other is nodes whose ACL is missing.
 fn warn_of_odd_nodes(tree: &Tree) {
     let hidden = tree.hidden_ttl_nodes();
     if hidden > 0 {
@@ -355,8 +357,9 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Session timeouts keep running while this thread waits for the disk, provided that other threads are
-            // serving clients. Otherwise, a slow disk would keep the sessions of dead clients alive forever.
+            // Count the time that this thread spent waiting for the disk toward session timeouts. Otherwise, a slow
+            // disk would keep the sessions of dead clients alive forever. Leave out any time during which the
+            // client-serving threads were stalled too.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
@@ -395,8 +398,9 @@ pub(crate) struct ServerHost {
     pub(crate) replies: Replies,
     pub(crate) times: NodeTimes,
     pub(crate) restore_steps: RestoreSteps,
-    /// Whether only the log thread writes the log. This is the case in an ensemble, where the other servers can form a
-    /// quorum without waiting for this server's disk.
+    /// Whether the node thread always hands log writes to the log thread, instead of sometimes writing them itself.
+    /// This is set in an ensemble. The other servers can form a quorum without this server's disk, so the node thread
+    /// should not block on that disk.
     log_is_elsewhere: bool,
     /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
     disk_time: Duration,
@@ -552,8 +556,8 @@ impl Host for ServerHost {
     }
 
     fn forget_watches(&mut self, conn: ConnId) {
-        // Use `self.change` because it takes the tree's write lock first, which holds off client reads. Otherwise, a
-        // stream of reads that set watches could keep the watch table locked and starve this thread.
+        // Do not lock the watch table directly: a stream of reads that set watches could keep it locked and starve this
+        // thread. `self.change` takes the tree's write lock first, which blocks those reads.
         self.change(|_, watches, _| watches.remove_connection(conn));
     }
 

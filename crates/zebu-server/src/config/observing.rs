@@ -63,8 +63,8 @@ pub struct Audit {
     pub file: Option<PathBuf>,
 }
 
-/// Temporary logging settings, used to resolve the audit log's path. They are discarded once the configuration has been
-/// loaded.
+/// Holds `log.dir` while the configuration is being loaded. The setting is needed only to resolve the audit log's path,
+/// so it is not part of the final configuration.
 #[derive(Default)]
 pub(super) struct ObservingDraft {
     /// `log.dir`

@@ -204,8 +204,9 @@ impl Draft {
         })
     }
 
-    /// Returns the line or system property that sets `key`. The TLS client port can also be set in this server's
-    /// `server.N` line, so that line is returned if `key` is `secureClientPort` and the key itself is not set.
+    /// Returns where `key` was set, for use in an error message. `secureClientPort` is a special case, because this
+    /// server's `server.N` line can also give the TLS client port. If `secureClientPort` itself is not set, the result
+    /// points to that line.
     fn place_of_protection(&self, settings: &Settings, key: &str) -> Place {
         match settings.get(key) {
             Some(setting) => setting.place.clone(),

@@ -121,7 +121,7 @@ impl LargeRequests {
 pub struct RequestThrottle {
     /// Maximum number of requests in flight; further requests wait (`request_throttle_max_requests`).
     pub max_requests: Option<NonZeroU32>,
-    /// Maximum interval between checks of whether waiting requests can start, in milliseconds
+    /// How long a throttled request waits, at most, before the server checks the limits again. In milliseconds
     /// (`request_throttle_stall_time`).
     pub stall_time_ms: u32,
     /// Whether a waiting request is dropped, and its connection closed, when the request becomes stale
@@ -163,8 +163,8 @@ pub struct ConnectionThrottle {
     /// How much the probability of refusing a connection rises while the token bucket is empty, from 0 to 1
     /// (`connection_throttle_drop_increase`).
     pub drop_increase: f64,
-    /// How much the probability of refusing a connection falls while the token bucket is nearly full, from 0 to 1
-    /// (`connection_throttle_drop_decrease`).
+    /// Step size for lowering the probability of refusing a connection (`connection_throttle_drop_decrease`). The value
+    /// is between 0 and 1. The probability is lowered only while the token bucket is nearly full.
     pub drop_decrease: f64,
     /// Threshold for easing the throttle, from 0 to 1 (`connection_throttle_decrease_ratio`). For example, with 0.1,
     /// the probability of refusing a connection falls only while the token bucket is at least 90% full.
@@ -350,9 +350,9 @@ pub struct Auth {
     pub super_digest: Option<SuperDigest>,
     /// SASL users who are exempt from ACLs (`superUser`, `superUser.N`).
     pub super_users: Vec<String>,
-    /// Whether ACLs may use the `x509` scheme even if this server has no TLS client port. Requires an `authProvider.N`
-    /// line with Java's `X509AuthenticationProvider`. Other ensemble members may have a TLS port and forward their
-    /// clients' requests to this server.
+    /// Whether ACLs may use the `x509` scheme even if this server has no TLS client port. This is useful in an
+    /// ensemble, where another server may accept TLS clients and forward their requests here. To enable it, name Java's
+    /// `X509AuthenticationProvider` in an `authProvider.N` line.
     pub x509_scheme: bool,
     /// Subject of the superuser's certificate (`X509AuthenticationProvider.superUser`).
     pub x509_super_user: Option<String>,
@@ -475,7 +475,8 @@ pub struct Ensemble {
     /// Time limit for a leader to accept a learner's connection, in ticks (`connectToLearnerMasterLimit`); `None` means
     /// 1.5 s.
     pub connect_to_learner_master_limit_ticks: Option<NonZeroU32>,
-    /// This server's role in the member list. As in Java ZooKeeper, `peerType` has no effect on it.
+    /// This server's role, as given in the member list. The `peerType` setting cannot override the member list, just as
+    /// in Java ZooKeeper.
     pub role: Role,
     /// Whether an observer writes a transaction log and snapshots (`syncEnabled`).
     pub sync_enabled: bool,

@@ -66,8 +66,9 @@ impl Setting {
         }
     }
 
-    /// Returns the error text `allowed`, which describes this setting's valid values. A hint is appended if the
-    /// configured value has a common mistake, such as quotes or a trailing comment. See [`with_hint`].
+    /// Appends a hint to an error message if this setting's value contains a common mistake, such as quotes or a
+    /// trailing comment. The `allowed` argument is the part of the message that describes the valid values. See
+    /// [`with_hint`].
     pub(super) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
@@ -354,9 +355,9 @@ impl Key {
         matches!(self.property, PropertyName::Stronger(name) if name == property)
     }
 
-    /// Ranks `property` among the alternative names for this key, such as those with and without the `zookeeper.`
-    /// prefix. Names that Java ZooKeeper reads rank above names that it ignores. A line in `zoo.cfg` is ranked as the
-    /// property `zookeeper.<key>`.
+    /// Returns the priority of the name `property`. Some keys can be set under two names, with and without the
+    /// `zookeeper.` prefix. If both are set, a name that Java ZooKeeper reads wins over a name that Java ignores. For a
+    /// line in `zoo.cfg`, the caller passes `zookeeper.<key>` as the name.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {

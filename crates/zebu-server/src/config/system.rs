@@ -72,12 +72,14 @@ pub struct SystemProperties {
     /// Values of the environment variables listed in `VARIABLES`, `NO_AUTOCREATE`, `SOURCED` and `OTLP_ENDPOINT`. Unset
     /// variables are omitted.
     variables: Vec<(&'static str, String)>,
-    /// Looks up environment variables that are not stored in `variables`. Shell files may refer to any variable.
+    /// Fallback for looking up any other environment variable by name. It is needed because a shell file can refer to
+    /// variables that zebu does not know in advance.
     others: Option<fn(&str) -> Option<String>>,
     from_arguments: Vec<Property>,
 }
 
-/// All properties, lowest priority first, plus notices about JVM options that are not properties.
+/// The system properties from all sources, lowest priority first. Also holds notices for the user about input that was
+/// ignored or malformed, such as the JVM option `-Xmx1g` or an unclosed quote.
 #[derive(Debug, Default)]
 pub(super) struct Properties {
     pub(super) list: Vec<Property>,
@@ -137,9 +139,9 @@ impl SystemProperties {
         self.from_arguments.push(property(Place::Argument, name_and_value));
     }
 
-    /// Returns the names and values of the `-D` options in `options`, which is the value of the environment variable
-    /// named `variable`. Intended for ZooKeeper programs other than the server, whose start scripts read different
-    /// variables.
+    /// Returns the names and values of the `-D` options in an environment variable. Pass the variable's name as
+    /// `variable` and its value as `options`. ZooKeeper's command-line tools need this function, because they take
+    /// their JVM options from different variables than the server does.
     #[must_use]
     pub fn defined_in(variable: &str, options: &str) -> Vec<(String, String)> {
         let (words, _) = split(variable, options);
@@ -240,8 +242,8 @@ impl Properties {
             let is_secret = is_in_quotes || quotes > 0 || !word.starts_with(['-', UNKNOWN]);
             is_in_quotes ^= quotes % 2 == 1;
             match word.strip_prefix("-D") {
-                // If part of an option needs a shell to evaluate, report the option instead of interpreting it. The
-                // unknown part could be empty or contain more options.
+                // Part of this option could only be computed by running a shell, as with `$(command)`. That part might
+                // expand to nothing, or to several more options. Report the option instead of guessing.
                 _ if is_unknown && (word.starts_with("-D") || word.starts_with(UNKNOWN)) => {
                     let option = word.replace(UNKNOWN, "...");
                     let option = option

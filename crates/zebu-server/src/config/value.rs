@@ -13,9 +13,9 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// An on/off option that is on only if its value is the string in `word`. Any other value turns it off. `otherwise`
-    /// is the usual spelling of "off". For example, `skipACL=yes` disables ACL checks, but `skipACL=true` is treated as
-    /// `skipACL=no`.
+    /// An on/off option that only one specific value turns on. For example, `skipACL=yes` turns that option on, while
+    /// any other value, even `true`, turns it off. The `word` field holds the "on" value. The `otherwise` field holds
+    /// the usual "off" value, such as `no`.
     Word {
         word: &'static str,
         otherwise: &'static str,
@@ -43,7 +43,7 @@ pub(super) enum Set {
         unit: &'static str,
         set: fn(&mut Draft, Option<NonZeroU32>),
     },
-    /// A 64-bit limit. 0 and negative numbers mean no limit.
+    /// Like `Limit`, but the value is a 64-bit number. 0 and negative numbers mean no limit.
     LongLimit {
         high: u64,
         unit: &'static str,

@@ -72,7 +72,8 @@ impl Caller {
         })
     }
 
-    /// Returns an error if the server would refuse requests from a client with these identities.
+    /// Returns an error if this console user would not be admitted as a regular ZooKeeper client. For example, the
+    /// server may require an authentication scheme that the user has not logged in with.
     pub(super) fn check_admitted(&self) -> Result<(), Refusal> {
         if self.is_locked_out {
             return Err(ErrorCode::SessionClosedRequireSaslAuth.into());

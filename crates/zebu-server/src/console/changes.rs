@@ -1,4 +1,4 @@
-//! Creates, changes and deletes nodes for a logged-in caller.
+//! Creates, changes and deletes nodes on behalf of a user who is logged in to the web console.
 
 use std::borrow::Cow;
 use std::sync::Arc;

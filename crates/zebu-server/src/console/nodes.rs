@@ -18,7 +18,8 @@ use crate::shared::Shared;
 
 /// Maximum number of children per response.
 const CHILDREN_MAX: usize = 500;
-/// Maximum number of node data bytes in one response. A request that gives no length gets up to `DATA_BYTES`.
+/// Maximum and default amount of node data in one response, in bytes. The default, `DATA_BYTES`, applies if the request
+/// does not specify an amount.
 const DATA_BYTES_MAX: usize = 1 << 20;
 const DATA_BYTES: usize = 64 << 10;
 

@@ -10,7 +10,8 @@ pub(super) use crate::known_faults::KnownFaults;
 
 /// Maximum length of the command that a port probe sends, such as `ruok`.
 const WORD_BYTES_MAX: usize = 4;
-/// A message that starts with this many text characters is assumed to use a text protocol such as HTTP.
+/// Number of leading bytes to inspect. If all of them are printable ASCII or line breaks, the sender is assumed to use
+/// a text protocol such as HTTP.
 const TEXT_BYTES: usize = 8;
 
 /// The kind of program that opened a connection, judging by the first bytes it sent.
@@ -79,9 +80,9 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // Bytes that a real ZooKeeper server might send must be classified as `Unknown`. The next three cases are:
-            // the start of an initial message on the election port; a server id on its own; the start of a FOLLOWERINFO
-            // packet.
+            // `Unknown` means "possibly a ZooKeeper server", so real server traffic must get this result. The next
+            // three cases are the start of an initial message on the election port, a bare server id, and the start of
+            // a FOLLOWERINFO packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

@@ -225,8 +225,8 @@ pub(super) mod tests {
             Ok(())
         };
         let opening = async {
-            // Start listening only after `connect` has begun a retry. Each attempt creates a socket and there are two
-            // addresses, so the third socket must be a retry.
+            // Start listening only after `connect` has begun to retry. The first two connection attempts go to the two
+            // addresses, so wait for the third attempt.
             for _ in 0..3 {
                 has_begun.recv().await.unwrap();
             }

@@ -92,8 +92,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // Send deferred transactions to observers. Transactions are deferred for an observer whose clients have made no
-        // recent writes. No client is waiting for them, so they come after the urgent work.
+        // Now that the urgent work is done, send transactions to the observers that were skipped earlier. These
+        // observers have not forwarded a request recently, so no client is waiting for the transactions.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -176,9 +176,10 @@ impl EnsembleDriver {
                 said,
                 unhandled,
             } => {
-                // Discard these messages and stop following if they are over a tick old and the leader has since
-                // disconnected. Working through such a backlog would keep this server serving clients without a leader.
-                // Newer messages are still handled, because clients may be waiting for the results in them.
+                // If the leader has disconnected and this batch of messages is over a tick old, discard the batch and
+                // stop following. Otherwise, this server would keep serving clients without a leader until it had
+                // cleared its backlog. A more recent batch is still handled, because clients may be waiting for its
+                // results.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
@@ -281,7 +282,8 @@ pub(crate) struct ServerOutside {
     pub(super) client_port: Arc<Mutex<ClientPort>>,
     /// The port most recently opened for learners to connect to. It may have been closed since.
     pub(super) port: Option<QuorumPort>,
-    /// Generation number of `port`, not a TCP port number. Events tagged with an older number are ignored.
+    /// A counter that is incremented each time the server ends a role and closes `port`. Each event from a port carries
+    /// the value from when that port was opened, so late events from a closed port can be ignored.
     pub(super) port_number: u64,
     pub(super) links: Links,
     pub(super) next_learner: Arc<AtomicU64>,

@@ -221,9 +221,9 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // As a shortcut, this thread is allowed to handle proposals and commits itself. Other messages
-                    // always go to the node thread. Those sent during synchronization often need slow disk I/O, which
-                    // would stop this thread from reading from the leader.
+                    // PROPOSAL, COMMIT and INFORM messages may be handled right here, which avoids waking the node
+                    // thread. All other messages are passed to the node thread. Synchronization messages in particular
+                    // often need slow disk I/O, and this thread could not read from the leader in the meantime.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),

@@ -17,9 +17,9 @@ use crate::links::link::{Link, TreeSource};
 /// per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually disconnected it
 /// anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
-/// Maximum backlog of proposals not yet sent to all followers, in bytes. A stalled follower may be needed for a quorum,
-/// so its connection must stay open even if none of the in-flight requests has been sent to it. This limit is therefore
-/// higher than the in-flight request limit (256 MiB, see `limits.rs`).
+/// Maximum backlog of proposals not yet sent to all followers, in bytes. This must exceed the limit on requests in
+/// flight (256 MiB, see `limits.rs`). If a follower that is needed for a quorum stalls, all requests in flight can pile
+/// up in its queue. That alone must not get the follower disconnected.
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
@@ -29,9 +29,8 @@ const OBSERVERS_SENT_AT_ONCE: usize = 3;
 /// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
 /// [`Learners::take_turns`] sends them later, to one observer at a time.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of passive observers that the node thread writes to each time it wakes up. The average rate is one
-/// observer per millisecond. With a value of 3, an otherwise idle thread wakes every 3 ms and writes to three
-/// observers.
+/// Batch size for writes to passive observers. The node thread writes to one passive observer per millisecond on
+/// average. With a batch size of 3, an otherwise idle thread wakes every 3 ms and writes to three observers.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -41,8 +40,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// Current position in the round-robin over passive observers: the id of the last one written to, and the time of
-    /// that write. An observer is passive if it has not forwarded a client request recently.
+    /// The observer that most recently had its deferred transactions sent, and the time at which they were sent.
+    /// Observers are served in round-robin order, so the next search starts after this one.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
@@ -60,8 +59,8 @@ struct Broadcasts {
 
 struct Learner {
     link: Arc<Link>,
-    /// Broadcast packets (proposals, commits or informs) that have not been added to this learner's send queue yet.
-    /// This is a range in a buffer that several learners share.
+    /// PROPOSAL, COMMIT or INFORM packets for this learner that are not in its send queue yet. The packets themselves
+    /// are stored in a buffer that several learners share.
     section: Option<Section>,
     /// Whether the last transaction was sent to the learner as an INFORM packet, which means that the learner is an
     /// observer.
@@ -87,8 +86,8 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// The learner is an observer whose queued transactions can wait for `take_turns`. It has not forwarded a client
-    /// request recently, so none of its clients should be waiting for them.
+    /// The packets may be sent later, by `take_turns`. This applies to an observer that has not forwarded a client
+    /// request recently, because none of its clients should be waiting for the packets.
     Deferred,
     /// The learner is an observer, and its queue holds nothing but INFORM packets. These are not urgent, because
     /// observers are never part of a quorum.
@@ -231,9 +230,8 @@ impl Learners {
         }
     }
 
-    /// Prepares to send a learner transactions from the log, and returns its connection. The caller must wait on
-    /// [`Link::drained`] before reading the log. That wait lasts until the next flush has sent everything in the
-    /// learner's queue.
+    /// Prepares to send a learner transactions from the log, and returns its connection. The learner's queue must be
+    /// flushed and fully sent before the log is read. The caller must wait for this with [`Link::drained`].
     pub(super) fn read_log(&mut self, id: LearnerId) -> Option<Arc<Link>> {
         let learner = self.links.get_mut(&id)?;
         learner.news = News::Other;
@@ -294,8 +292,8 @@ impl Learners {
             if let Some(id) = next
                 && let Some(learner) = self.links.get_mut(&id)
             {
-                // `turns` limits the rate of socket writes. If the connection is still sending earlier packets, this
-                // flush only queues more data and makes no write, so it does not use up a turn.
+                // `turns` is the number of socket writes still allowed in this call. Do not count a connection that is
+                // busy sending earlier packets, because flushing it only adds to its queue.
                 turns -= u64::from(!learner.link.is_sending());
                 learner.flush(&mut self.broadcasts);
                 self.last_turn = Some((id, now));

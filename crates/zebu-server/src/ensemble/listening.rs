@@ -108,7 +108,7 @@ mod tests {
         own
     }
 
-    /// Returns a host name that resolves to these addresses, with a free port.
+    /// Returns a fake DNS result in which the host `zk1` resolves to `ips`. All the addresses use the same unused port.
     fn place(ips: &[IpAddr]) -> Place {
         let free = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let port = free.local_addr().unwrap().port();

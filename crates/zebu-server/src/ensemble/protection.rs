@@ -108,8 +108,9 @@ impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
     pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // A peer that started a TLS handshake or a SASL exchange is not a port probe, and could be a ZooKeeper
-            // server. Do not inspect `received` for such a peer, because its first bytes have already been consumed.
+            // A peer that got as far as a TLS handshake or a SASL exchange could be a real ZooKeeper server, so
+            // classify it as `Unknown`. The bytes in `received` would be misleading here, because the handshake has
+            // already consumed the start of the peer's data.
             Self::Tls(_) | Self::Slow(_) => CallerKind::Unknown,
             Self::Unauthenticated(Unauthenticated::Missing | Unauthenticated::Closed | Unauthenticated::Io(_)) => {
                 CallerKind::judge(received)
@@ -177,7 +178,8 @@ impl Protection {
         })
     }
 
-    /// Returns a copy of these settings with the timeouts for election port connections.
+    /// Returns a copy of these settings for use on the election port. The copy uses short timeouts instead of the long
+    /// timeout for connecting to a leader.
     pub(super) fn for_elections(&self) -> Self {
         Self {
             leader_answer_max: None,

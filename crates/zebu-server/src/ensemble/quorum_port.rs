@@ -474,8 +474,8 @@ mod tests {
         })
     }
 
-    /// Closes a port and waits for its tasks to end. Call this before `Server::stop`, or that call will time out. It
-    /// waits for the same tasks, but blocks the only thread that can run them.
+    /// Closes a port and waits for its tasks to end. Call this before `Server::stop`. Otherwise, `Server::stop` would
+    /// time out waiting for these tasks, because it blocks the only thread that can run them.
     async fn close(open: watch::Sender<()>) {
         let port = QuorumPort { open };
         port.close();

@@ -187,8 +187,8 @@ fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
     let nap = voters.disks[leads].stall();
     let shared = &voters.servers[leads].shared;
     let since = shared.clock.mono();
-    // Keep writing for twice `syncLimit`. If the blocked disk had silenced the leader, the followers would have given
-    // up on it by then.
+    // Keep writing for twice `syncLimit`. If the blocked disk stopped the leader from sending messages, the followers
+    // would time out within this period.
     for number in 0.. {
         for (client, name) in clients.iter_mut().zip(["a", "b"]) {
             client.create(&format!("/{name}{number}"), b"", 0);

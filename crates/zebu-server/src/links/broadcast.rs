@@ -23,8 +23,8 @@ const PARTS_KEPT_MAX: usize = 16;
 /// refers to it.
 pub(crate) struct Broadcast {
     chunk: Arc<Chunk>,
-    /// Write buffer for newly encoded packets. Connections cannot read these packets until `seal` appends them to
-    /// `chunk`. `open_at` is the offset that the first one will have there.
+    /// Buffer for newly encoded packets. Connections cannot send these packets until `seal` has moved them to the end
+    /// of `chunk`. The next field, `open_at`, is the current length of `chunk` in bytes.
     open: BytesMut,
     open_at: usize,
     /// Type and zxid of the last packet. If another learner receives the same packet, the encoded bytes are reused.
@@ -49,7 +49,7 @@ impl Drop for Chunk {
     }
 }
 
-/// A range of consecutive packets in one chunk. The range is never empty.
+/// A reference to one or more consecutive packets in a buffer that several learners share (a `Chunk`).
 pub(crate) struct Section {
     chunk: Arc<Chunk>,
     range: Range<usize>,
@@ -97,9 +97,9 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Extends a learner's range of pending packets, `section`, to include the stream's newest packet. A range cannot
-    /// have gaps. If the packet is not adjacent to the range, `section` restarts at that packet and the old range is
-    /// returned. Call [`Broadcast::seal_for`] on a range before reading from it.
+    /// Adds the most recently encoded packet to `section`, which holds one learner's pending packets. A section can
+    /// only hold packets that are adjacent in one buffer. If the new packet is not adjacent, this starts a new section
+    /// and returns the old one. Call [`Broadcast::seal_for`] before reading from a section.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -117,16 +117,15 @@ impl Broadcast {
         })
     }
 
-    /// Makes a range of packets readable by connections. New packets start out in this stream's write buffer, which
-    /// connections cannot access, so this moves them to shared storage. Does nothing if the range belongs to another
-    /// stream.
+    /// Makes sure that connections can send the packets in `section`. Newly encoded packets start out in a private
+    /// buffer, and this moves them to the shared one. Does nothing if `section` came from a different `Broadcast`.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();
         }
     }
 
-    /// Makes all newly encoded packets readable by connections, by moving them into the stream's current chunk.
+    /// Moves all newly encoded packets from the private buffer to the shared one, so that connections can send them.
     fn seal(&mut self) {
         if self.open.is_empty() {
             return;
@@ -146,9 +145,9 @@ impl Chunk {
         })
     }
 
-    /// Merges the buffers of a full chunk if there are many. Each flush adds a buffer, so under steady load the list of
-    /// buffers and their unused capacity would add about a third to the chunk's memory. A stalled link can keep that
-    /// memory alive for a long time.
+    /// Saves memory by merging this chunk's many small buffers into one. Called when the chunk is full. Each flush adds
+    /// a buffer, and under steady load the overhead of these buffers adds about a third to the chunk's size. This
+    /// matters because a stalled connection can keep the chunk in memory for a long time.
     fn compact(&self) {
         let mut parts = self.parts.lock();
         if parts.len() > PARTS_KEPT_MAX {

@@ -10,8 +10,8 @@ use zebu_zab::Peer;
 
 use super::link::Link;
 
-/// Statistics that the four-letter commands `srvr` and `mntr` report. The last two fields describe a learner. Most
-/// other fields describe a leader, and are valid only while this server leads.
+/// Replication statistics for the four-letter commands `srvr` and `mntr`. `master` and `divergences` apply to a
+/// follower or observer. Unless noted otherwise, the other fields are valid only while this server is the leader.
 pub(crate) struct LeaderStats {
     /// Number of connections on the quorum port.
     pub(crate) learners: AtomicU64,

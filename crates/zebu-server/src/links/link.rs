@@ -31,8 +31,8 @@ use crate::stats::LearnerQueue;
 const UNSENT_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
-/// When a tree is sent, this many bytes are encoded each time the tree is locked. The lock is then held for a few
-/// hundred microseconds.
+/// The tree is sent to a learner in pieces of this many bytes. Encoding one piece holds the tree lock for a few hundred
+/// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 /// Time limit for draining the queue before a connection is closed. Without it, a frozen peer could keep the
 /// connection, and any tree being sent on it, in memory indefinitely.
@@ -84,8 +84,8 @@ struct Queue {
     bytes: usize,
     packets: Outgoing,
     is_over: bool,
-    /// Set when the node thread has more packets to add, and cleared by its next flush. While this is set,
-    /// `Link::drained` keeps waiting even if the queue is empty.
+    /// Whether the node thread is about to queue more packets. While this flag is set, `Link::drained` keeps waiting
+    /// even if the queue is empty. `Link::flush` clears the flag.
     awaits_flush: bool,
     /// Whether the task is currently sending data that it has taken from the queue.
     is_sending: bool,
@@ -319,8 +319,8 @@ impl Link {
         }
     }
 
-    /// Sends the queued packets. Writes as much as the socket accepts without blocking, and leaves the remaining data
-    /// to the task.
+    /// Sends the queued packets. The calling thread writes as much as the socket accepts without blocking. The
+    /// connection's background task sends the rest.
     pub(crate) fn flush(&self) {
         let mut queue = self.queue.lock();
         let is_awaited = std::mem::take(&mut queue.awaits_flush);
@@ -688,8 +688,8 @@ pub(crate) mod tests {
         server.stop();
     }
 
-    /// The node thread learns that a connection has closed only after the connection's task has ended. In the meantime,
-    /// it may still queue a tree snapshot on that connection. The snapshot must be released anyway.
+    /// A tree snapshot that is queued on a closed connection must be released rather than leaked. This case can occur
+    /// because the node thread learns of a disconnect only after the connection's task has ended.
     #[tokio::test]
     async fn capture_of_a_tree_ends_if_the_connection_has_ended_before() {
         let dir = tempfile::tempdir().unwrap();

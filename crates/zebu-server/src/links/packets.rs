@@ -65,12 +65,13 @@ pub(crate) struct Outgoing {
     last_zxid: i64,
     /// The batches of packets that are being written to the socket, each with the number of bytes still to be written.
     writing: VecDeque<(usize, Packets)>,
-    /// Where to record the statistics about this learner's send queue.
+    /// Collects the metrics for this learner's send queue.
     measured: Option<Arc<LearnerQueue>>,
     /// The packet whose wait time is being measured: its position in the queue, counting from 1, and when it was
     /// queued.
     marked: Option<(u64, Instant)>,
-    /// Number of packets queued since a packet was last selected for timing.
+    /// Number of packets queued since the last sample. Time spent in the queue is measured for only one packet in every
+    /// `MARK_INTERVAL`.
     unmarked: u64,
 }
 

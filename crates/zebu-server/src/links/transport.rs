@@ -40,8 +40,9 @@ impl Transport {
     /// If the other end has aborted the TLS connection.
     pub(crate) async fn finish(self) -> io::Result<()> {
         match self {
-            // Plain TCP needs no wait. Closing a socket can lose our last message only if unread input makes the kernel
-            // reset the connection. There is no unread input, because the peer stays silent until our message arrives.
+            // With plain TCP, there is no need to wait for the peer to close its end. Our last message could be lost
+            // only if unread input made the kernel reset the connection. There is no unread input, because the peer
+            // sends nothing until that message arrives.
             Self::Plain(_) => Ok(()),
             Self::Tls(stream) => finish(*stream).await,
         }

@@ -93,8 +93,9 @@ impl Page<'_> {
         });
     }
 
-    /// Returns which quantiles a detailed summary metric reports, as indexes into [`SHARES`]. They depend on the
-    /// ZooKeeper release whose metric names are in use.
+    /// Returns the three quantiles to report for summary metrics that show more than the median. With ZooKeeper 3.9's
+    /// metric names, these are 0.5, 0.9 and 0.99. With 3.10's names, they are 0.5, 0.95 and 0.99. Each is returned as
+    /// an index into the quantile table [`SHARES`].
     const fn shares(&self) -> [usize; 3] {
         match self.wanted.names {
             MetricNames::Release39 => [0, 1, 3],

@@ -47,7 +47,7 @@ pub(super) struct Variables<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assigned {
     pub(super) value: String,
-    /// Index of the file that assigned the value. Files are numbered in the order they are read.
+    /// Index of the shell file that last assigned this variable. Files are numbered in the order they are read.
     pub(super) file: usize,
     /// Line number, starting from 1.
     pub(super) line: u32,

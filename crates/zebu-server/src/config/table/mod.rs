@@ -51,8 +51,8 @@ pub(super) enum Meaning {
     Used(Set),
     /// The key is part of the member list.
     Membership,
-    /// Java ZooKeeper supports the key, but zebu does not. The server can safely ignore it. Setting the key produces a
-    /// notice, except for the values in `quiet`, which describe what zebu does anyway.
+    /// Java ZooKeeper supports the key, but zebu does not. The server can safely ignore the key, and reports it in a
+    /// notice. `quiet` lists the values that need no notice, because zebu already behaves that way.
     NotYet {
         what: &'static str,
         quiet: &'static [&'static str],
@@ -194,8 +194,8 @@ const fn flag(name: &'static str, property: PropertyName, set: fn(&mut Draft, bo
     used(name, property, Set::Flag(set))
 }
 
-/// Creates the row for a key that enables a security feature. Values other than `true` and `false` are rejected. Java
-/// ZooKeeper would silently disable the feature.
+/// Defines a configuration key that turns a security feature on or off. Only `true` and `false` are accepted. Java
+/// ZooKeeper treats any other value as `false`, which silently disables the feature.
 const fn switch(name: &'static str, set: fn(&mut Draft, bool)) -> Key {
     used(name, PropertyName::Prefixed, Set::Switch(set))
 }

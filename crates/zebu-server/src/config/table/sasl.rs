@@ -7,8 +7,8 @@ use super::super::value::Set;
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Explains why some SASL settings have no effect. They were drafted for ZooKeeper but never released, yet many
-/// configuration files contain them.
+/// Text of the notice for SASL settings that were proposed for ZooKeeper but never released. These settings have no
+/// effect, yet many configuration files contain them.
 const NEVER: &str = "no ZooKeeper release has ever used it";
 const SECTION: &str = "the name of a section in the JAAS file";
 
@@ -117,7 +117,7 @@ fn add_super_user(draft: &mut Draft, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Overrides the default with the configured value, unless that value is empty.
+/// Stores `text` in the configuration field `value`. If `text` is empty, the field keeps its default.
 fn replace(value: &mut String, text: &str) -> Option<()> {
     if !text.is_empty() {
         text.clone_into(value);

@@ -61,8 +61,9 @@ fn load_in(dir: &Path, existing: &[&str], lines: &str) -> Result<(Config, Vec<St
     }
 }
 
-/// Java reads each byte of a non-ASCII directory name as one character, and replaces characters that the locale does
-/// not support with question marks. zebu must find the directory that Java created as a result.
+/// Java ZooKeeper garbles non-ASCII directory names. It reads each byte of the name as one character, then replaces any
+/// character that the locale lacks with `?`. For example, `größe` can become `gr????e` on disk. zebu must find the data
+/// under the garbled name.
 #[test]
 fn data_directory_of_a_java_server_is_found() {
     for made_by_java in ["gr\u{c3}\u{b6}\u{c3}\u{9f}e", "gr????e"] {

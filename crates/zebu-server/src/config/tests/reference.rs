@@ -81,8 +81,9 @@ fn default_of(key: &Key, defaults: &Config) -> String {
             && try_load(&line, &SystemProperties::default()).is_ok_and(|loaded| {
                 let file = defaults.file.clone();
                 let config = Config { file, ..loaded.config };
-                // An invalid value can also produce the default configuration, because the server replaces it. The
-                // notice then says "using ...". Do not document such a value as the default.
+                // A value counts as the default if setting it leaves the configuration unchanged. Exclude invalid
+                // values that the server merely replaced with the default. The server reports those with a notice that
+                // says "using ...".
                 config == *defaults && !loaded.notices.iter().any(|notice| notice.contains("using"))
             })
     };

@@ -29,7 +29,8 @@ fn store(path: &str) -> StoreFile {
     }
 }
 
-/// TLS settings that have the same effect for client ports and for connections between servers.
+/// Test cases for TLS settings that exist in two versions: `ssl.*` for clients and `ssl.quorum.*` for connections
+/// between servers. Each case is run with both prefixes.
 const BOTH: &[TlsChange] = &[
     ("keyStore.location=/k", |tls| tls.key_store = Some(store("/k"))),
     ("keyStore.location=", |_| {}),

@@ -328,7 +328,7 @@ const CHANGES: &[(&str, Change)] = &[
     ("admin.restore.enabled=false", |c| c.admin.restore_enabled = false),
 ];
 
-/// Keys that other tests check, because they are valid only together with other settings or files.
+/// These keys are valid only in combination with other settings or files, so they have tests of their own.
 const ELSEWHERE: [&str; 3] = ["dynamicConfigFile", "secureClientPort", "secureClientPortAddress"];
 
 fn key_of(line: &str) -> &str {
@@ -344,8 +344,9 @@ fn every_line_changes_only_its_own_field() {
         expected.file.clone_from(&loaded.config.file);
         change(&mut expected);
         assert_eq!(loaded.config, expected, "{line}");
-        // Most settings must load without a notice. One notice is allowed for `clientPort` and `dataDir`, because the
-        // test file then sets them twice. One is also allowed for a key that zebu or Java ignores in `zoo.cfg`.
+        // A line must load without a notice, with two exceptions. `clientPort` and `dataDir` may be reported as
+        // duplicates, because the base configuration already sets them. A key may also get one notice if zebu or Java
+        // ignores it in `zoo.cfg`.
         let key = key_of(line);
         let is_used = table::by_key(key)
             .is_some_and(|row| matches!(row.meaning, Meaning::Used(_)) && row.property != table::PropertyName::Bare);

@@ -261,8 +261,9 @@ impl Inner {
         }
     }
 
-    /// Makes one attempt to bind the election port's new addresses. Closes the old addresses if a new one is bound or
-    /// turns out to be in use. Returns the errors for the addresses that could not be bound.
+    /// Makes one attempt to move the election port to new addresses. Returns an error for each address that could not
+    /// be bound. The old addresses are closed once a new one is bound. They are also closed if another socket occupies
+    /// a new address, so that two servers can swap addresses.
     fn move_own(
         self: &Arc<Self>,
         addresses: &[HostPort],
@@ -280,9 +281,9 @@ impl Inner {
         }
         let wanted: Vec<&SocketAddr> = found.iter().flat_map(|(_, found)| found).flatten().collect();
         let is_wanted = |open: &Open| wanted.iter().any(|wanted| listening::covers(&open.address, wanted));
-        // Keep the old addresses open until a new one is bound, so that other servers can always connect. But close
-        // them right away if a new address is in use. Two servers may be swapping addresses, and each would otherwise
-        // wait forever for the other. Java ZooKeeper always closes the old addresses first.
+        // Keep the old addresses open until a new one is bound, so that other servers can always connect. The exception
+        // is when binding fails with "address in use". Another server may be swapping addresses with this one, and each
+        // would wait forever for the other to let go. Java ZooKeeper always closes the old addresses first.
         let is_in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
         if own.open.iter().any(is_wanted) || opened.failures.iter().any(is_in_use) {
             own.open.retain(is_wanted);

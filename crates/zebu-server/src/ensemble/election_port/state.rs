@@ -50,7 +50,8 @@ pub(crate) struct ElectionPortConfig {
 }
 
 impl ElectionPortConfig {
-    /// Maps this server's configured addresses to the addresses to listen on.
+    /// Returns the addresses to listen on. These are the configured `addresses`, except that each host is replaced with
+    /// `0.0.0.0` if `listen_on_all_ips` is set.
     pub(super) fn places(&self, addresses: &[HostPort]) -> Vec<HostPort> {
         let place = |address: &HostPort| match self.listen_on_all_ips {
             true => HostPort::new("0.0.0.0", address.port),

@@ -631,7 +631,8 @@ async fn a_stranger_is_heard_and_answered_while_it_is_there() {
     nameless.write_all(&frame(6)).await.unwrap();
     assert_eq!(server.round_from(-1).await, 6);
 
-    // The server gives up on a non-member that it cannot connect back to.
+    // When a peer with a lower id connects, the server hangs up and connects to the address that the peer announced.
+    // These two peers announce unreachable addresses. They are not ensemble members, so the server stops trying.
     is_closed(plan.call(&server, -6, "0.0.0.0:1").await).await;
     let refusing = TcpListener::bind((own_ip(), 0)).unwrap();
     let nowhere = refusing.local_addr().unwrap().to_string();
