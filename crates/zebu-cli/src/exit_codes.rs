@@ -67,7 +67,8 @@ mod tests {
     use super::*;
     use crate::{Cli, check_config, doctor, health, inspect, purge};
 
-    /// Exit codes of the commands whose `--help` describes them in a sentence instead of a table.
+    /// Exit codes of the remaining commands, for the generated documentation. These commands have no exit code table in
+    /// their `--help` that could be reused.
     const OTHERS: [(&str, &Codes); 3] = [
         (
             "status",

@@ -21,10 +21,10 @@ pub(crate) const CODES: [(u8, &str); 3] = [
     exit_codes::INVALID_ARGUMENTS,
 ];
 
-/// Check whether a server is healthy, for probes.
+/// Check whether a server is healthy. Intended for use as a container probe.
 ///
-/// Queries /readyz, /livez or /startupz on the admin port. A client port is queried by four-letter words, which also works for
-/// Java servers.
+/// On an admin port, requests /readyz, /livez or /startupz. On a client port, sends four-letter words, which Java
+/// servers also understand.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu health                       the server on this machine serves clients
@@ -49,7 +49,7 @@ pub(crate) struct Health {
 /// The kind of health check to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Question {
-    /// Does the server serve clients, with a quorum and a working disk?
+    /// Is the server ready for clients? This requires a quorum and a working disk.
     Ready,
     /// Does the process work?
     Live,

@@ -213,8 +213,9 @@ impl<W: Write> Output<W> {
         }
     }
 
-    /// Writes `lines`. Returns the number of lost lines that have not been reported yet, so that the caller can log it.
-    /// Returns `None` if there are none, or if writing is still failing.
+    /// Writes `lines`, dropping and counting any line that cannot be written. Once writing works again, returns the
+    /// number of dropped lines so that the caller can log it. Returns `None` while writes are still failing, or if
+    /// there is no new loss to report.
     fn write(&mut self, lines: &[u8]) -> Option<u64> {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let begun = if self.is_cut { self.to.write_all(b"\n") } else { Ok(()) };

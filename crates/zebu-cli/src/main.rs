@@ -25,7 +25,7 @@ use clap::{Parser, Subcommand};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A coordination service that is ZooKeeper to its clients, without a JVM.
+/// A ZooKeeper-compatible coordination service that needs no JVM.
 #[derive(Parser)]
 #[command(version, about, long_about = None, arg_required_else_help = true)]
 struct Cli {

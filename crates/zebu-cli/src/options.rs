@@ -22,7 +22,7 @@ impl Defines {
     }
 }
 
-/// How a command reports the warnings and problems that it has found.
+/// Command-line options that control the output and exit code of a diagnostic command.
 #[derive(Args)]
 pub(crate) struct ReportOptions {
     /// Print only warnings and problems.

@@ -32,7 +32,7 @@ use crate::inspect::is_undamaged;
   zebu purge -n 3 /var/lib/zookeeper
   zebu purge -n 5 /var/log/zookeeper /var/lib/zookeeper    dataLogDir, then dataDir", &CODES))]
 pub(crate) struct Purge {
-    /// dataLogDir, or dataDir if the log has no directory of its own.
+    /// The transaction log directory: dataLogDir if that is set, otherwise dataDir.
     log_dir: PathBuf,
     /// dataDir, if it is another directory.
     data_dir: Option<PathBuf>,
@@ -298,8 +298,8 @@ mod tests {
         assert_eq!(directory.purged(3).len(), 6);
     }
 
-    /// A server that has just received a full tree from a new leader may not have deleted its older snapshots yet.
-    /// Those can have higher zxids in their file names than the new snapshot.
+    /// Purging must keep a recently written snapshot even if its file name has a low zxid. That snapshot may hold the
+    /// current tree, just received from a new leader. Obsolete snapshots with higher zxids may still be on disk.
     #[test]
     fn recently_written_snapshot_is_kept_whatever_its_number() {
         let directory = Directory::new(&[1, 3, 5, 7, 9], &[]);

@@ -15,8 +15,8 @@ use crate::options::Defines;
 
 /// Run a server.
 ///
-/// Without a file the server listens on port 2181 and keeps its data in ./zebu-data. With a zoo.cfg it behaves as a
-/// ZooKeeper server with the same file.
+/// By default, the server listens on port 2181 and stores its data in ./zebu-data. Given a zoo.cfg, it behaves as
+/// ZooKeeper would with that configuration.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zebu serve                                  port 2181, data in ./zebu-data
@@ -30,7 +30,7 @@ server read these two again. kill -3 makes it log what each of its threads is do
 pub(crate) struct Serve {
     #[command(flatten)]
     source: ConfigSource,
-    /// Write the address for clients into this file as soon as the server is ready.
+    /// Once the server is ready, write its client address to this file.
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
 }

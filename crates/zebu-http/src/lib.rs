@@ -34,9 +34,9 @@ pub trait Service: Send + Sync + 'static {
     /// the request has a body, the future always runs to completion.
     fn answer(&self, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 
-    /// Returns whether the process can spare the file descriptor of a newly accepted connection. Return `false` if
-    /// descriptors are running out. The server then closes the connection that has been idle longest, or the new
-    /// connection if none has been idle long enough. The default implementation always returns `true`.
+    /// Returns whether the process has enough file descriptors left to keep a newly accepted connection. If not, the
+    /// HTTP server closes the connection that has been idle longest. If none has been idle long enough, it closes the
+    /// new connection instead. The default implementation always returns `true`.
     fn may_use(&self, _descriptor: RawFd) -> bool {
         true
     }

@@ -18,7 +18,7 @@ pub struct Request {
     pub query: Vec<(String, String)>,
     /// Header fields.
     pub headers: HeaderMap,
-    /// The client's address. This is an IPv4 address if the client connected over IPv4.
+    /// The client's address. An IPv4-mapped address such as `::ffff:10.0.0.7` is converted to plain IPv4.
     pub peer: SocketAddr,
     /// The client's certificate, verified by the server. Empty if the client did not present one.
     pub certificates: Vec<PeerCertificate>,

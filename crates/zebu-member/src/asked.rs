@@ -10,7 +10,7 @@ use zebu_zab::LearnerId;
 pub(crate) enum AskedBy {
     /// A client of this server.
     Here,
-    /// A client of an observer that reaches the leader through this server.
+    /// A client of the given observer. The observer uses this server as its relay to the leader.
     Observer(LearnerId),
 }
 

@@ -30,8 +30,8 @@ impl<C: Connection> EarlyClients<C> {
         }
     }
 
-    /// Restarts the waiting period when the server loses its leader. For the next `PATIENCE_MS` milliseconds, new
-    /// connections are held open instead of being closed.
+    /// Called when the server loses its leader. For the next `PATIENCE_MS` milliseconds, new clients may wait for the
+    /// election to finish instead of being disconnected.
     pub(crate) const fn leader_lost(&mut self, now: Millis) {
         self.until = now.plus(PATIENCE_MS);
     }

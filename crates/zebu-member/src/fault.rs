@@ -15,7 +15,7 @@ pub enum Fault {
     /// Injected bug: a former observer votes or becomes leader while some of its transactions exist only in memory.
     /// This affects observers that run without a transaction log.
     VouchesForMemory,
-    /// A leader that steps down closes its connections before it has sent the last commits.
+    /// Injected bug: when a leader steps down, it closes its connections without sending the last commit messages.
     EndsLinksUnflushed,
     /// Injected bug: a leader disconnects a follower or observer that is slow to download the tree, even though the
     /// download is making progress.
@@ -34,8 +34,8 @@ pub enum Fault {
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// A server discards a proposed ensemble configuration that is not in its log, but does not revert to the newest
-    /// configuration that it has logged.
+    /// Injected bug: a server forgets the newest ensemble configuration in its log. It should fall back to that
+    /// configuration when it discards a proposed one that is not in the log.
     ForgetsLoggedConfig,
     /// Injected bug: an idle follower spins, because it always asks to be woken up immediately.
     WakesForNothing,

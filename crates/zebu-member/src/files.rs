@@ -32,8 +32,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // The reload has dropped the transactions that existed only in memory. The remaining data may belong to an
-            // older epoch, so reload the epoch as well.
+            // Some transactions existed only in memory, and reloading from disk has just discarded them. The data on
+            // disk may belong to an older epoch, so read the epoch from disk too.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }
@@ -46,8 +46,8 @@ impl<O: Outside> Member<O> {
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
-            // This server may have lost data. Save a marker for that before writing the leader's snapshot to disk.
-            // Without the marker, the data directory would look complete after a restart.
+            // This server may have lost data, and must not vote until it has caught up. Record that on disk before
+            // installing the leader's snapshot. Otherwise the data directory would look complete after a restart.
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();

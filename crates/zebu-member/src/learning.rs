@@ -17,8 +17,8 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// The state of a follower or observer. `R` holds whatever the program that embeds this crate needs to save a tree
-/// received from the leader.
+/// The state of a follower or observer. `R` is the data needed to save a tree received from the leader. The embedding
+/// program chooses that type.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
@@ -225,8 +225,8 @@ impl<O: Outside> Member<O> {
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
-                // Saving the epoch declares that the disk holds every transaction received from the leader so far. The
-                // server relies on that after a restart. So skip the save while some transactions exist only in memory.
+                // Do not save the epoch while some transactions exist only in memory. After a restart, the server takes
+                // the saved epoch as proof that everything received from the leader up to this point is on disk.
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
@@ -273,8 +273,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // This server has found a leader or follower to replicate from, so clear the time at which it began
-                // looking for one.
+                // The search for a server to replicate from is over, so reset its timer. Only observers use this timer,
+                // because they can replicate from a follower as well as from the leader.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);
@@ -344,8 +344,8 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // The client has reconnected, so this server has sent the leader a newer REVALIDATE request. Ignore this
-            // reply and wait for the newer one.
+            // This reply is for an earlier connection. The client has since reconnected, and a second REVALIDATE
+            // request is pending. Keep the client waiting until that one is answered.
             //
             // Admitting the client now would be unsafe. Its writes could reach the leader before the newer request
             // does. If the client had moved to another server by then, the leader would accept those stale writes as

@@ -204,7 +204,7 @@ impl<O: Outside> Member<O> {
 
     // State.
 
-    /// Returns the node, which handles clients, sessions and transactions in flight.
+    /// Returns the `Node`, the part of this server that manages clients, sessions and in-flight transactions.
     pub const fn node(&self) -> &Node<Conn<O>> {
         &self.node
     }
@@ -580,8 +580,8 @@ impl<O: Outside> Member<O> {
         let is_handing_over = leader.is_some_and(Leader::is_handing_over);
         let made_way = self.made_way_at.is_some_and(|at| now.since(at) < MAKE_WAY_INTERVAL_MS);
         let makes_way = has_follower && !made_way && self.node.role() == NodeRole::Leading;
-        // The disk is nearly full, so refuse writes. The exception is a leadership handover, because the next leader
-        // may have enough disk space for them.
+        // Refuse writes because the disk is nearly full. Do not refuse them during a leadership handover, since the
+        // next leader may have enough space.
         self.node.refuse_writes(!is_handing_over && !makes_way);
         if makes_way {
             self.made_way_at = Some(now);
@@ -635,12 +635,11 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// During shutdown, makes a learner discard the leader's messages once its own clients' requests have been
-    /// answered, or once the deadline for that has passed. Shutdown must wait until every received transaction is
-    /// logged. If the learner kept receiving writes from other servers' clients, that wait might never end.
+    /// Decides when a learner that is shutting down starts to ignore the leader. That happens once its own clients have
+    /// their replies, or when the deadline passes.
     fn leave_leader(&mut self, now: Millis) {
-        // Stay with the leader if clients have been active since the last call to `Member::turn`. Client requests
-        // arrive in batches, so more may be queued. Answering those may require the leader.
+        // Keep listening to the leader if clients have been active since the last `Member::turn`. Requests arrive in
+        // batches, so more may be queued, and they may need a reply from the leader.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;
@@ -657,8 +656,8 @@ impl<O: Outside> Member<O> {
         !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }
 
-    /// Returns whether this server still needs other servers to finish its work. A leader needs them to acknowledge its
-    /// final proposals, and a learner needs answers to the requests that it has forwarded.
+    /// Returns whether this server is still waiting on other servers. A leader waits for its final proposals to be
+    /// acknowledged. A learner waits for answers to the requests that it has forwarded.
     fn needs_others(&self) -> bool {
         self.node.role() == NodeRole::Leading || self.node.has_waiting()
     }

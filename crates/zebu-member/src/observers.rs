@@ -76,9 +76,9 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Replace an unacceptable request with a malformed multi request. The observer expects an answer from
-                // the leader, so the request cannot simply be dropped. Both zebu and Java leaders answer this multi
-                // with an error transaction.
+                // The observer expects the leader to answer every request, so this server cannot simply drop one that
+                // it rejects. Forward a malformed multi in its place. Both zebu and Java leaders answer that with an
+                // error transaction.
                 //
                 // A request is unacceptable if its session has moved to another server, or if clients are not allowed
                 // to send it. Java observers do forward such requests.

@@ -12,9 +12,9 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// A leader whose disk is nearly full hands over its leadership. This is the minimum time, in milliseconds, before it
-/// may do so again. If the server has not followed another leader since the handover, it must wait for the longer
-/// `MAKE_WAY_INTERVAL_MS` instead.
+/// Minimum time, in milliseconds, between two leadership handovers caused by a nearly full disk. This applies after a
+/// successful handover, meaning that this server went on to follow another leader. After a failed handover, the longer
+/// `MAKE_WAY_INTERVAL_MS` applies.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
@@ -34,7 +34,7 @@ pub(crate) struct Looking {
 }
 
 impl<O: Outside> Member<O> {
-    /// Ends a role: stops serving clients, and prepares for the next election.
+    /// Stops leading, following or observing. Disconnects the clients and prepares for the next election.
     pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
         let role = self.role;
@@ -58,8 +58,8 @@ impl<O: Outside> Member<O> {
         });
         let now = out.host().mono();
         if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
-            // The last handover worked, because this server has since followed another leader. Allow a new handover in
-            // case this server is elected again with a nearly full disk.
+            // This server gave up its leadership earlier because its disk was nearly full. It then became a follower,
+            // so the handover worked. Clear the cooldown so that it can hand over again if it is re-elected.
             self.made_way_at = None;
         }
         self.duty = Duty::Settling(Settling {

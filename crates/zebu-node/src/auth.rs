@@ -54,7 +54,8 @@ impl DigestAlgorithm {
 pub struct AuthConfig {
     /// Hash function for the digest scheme.
     pub algorithm: DigestAlgorithm,
-    /// Set if `DigestAuthenticationProvider.enabled` is false.
+    /// Whether the digest authentication scheme is turned off. Corresponds to
+    /// `DigestAuthenticationProvider.enabled=false`.
     pub digest_disabled: bool,
     /// `DigestAuthenticationProvider.superDigest`: a client with this digest has all permissions.
     pub super_digest: Option<String>,

@@ -55,7 +55,7 @@ pub struct Answered {
     pub bytes: usize,
 }
 
-/// Receives the node's output for client connections, along with request and session events.
+/// Callbacks through which a `Node` sends data to clients and reports request and session events.
 pub trait Outputs<C> {
     /// Appends output to be sent on a connection.
     fn send(&mut self, conn: &C, encode: impl FnOnce(&mut Rope));
@@ -81,8 +81,8 @@ pub trait Outputs<C> {
         let _ = conn;
     }
 
-    /// Reports that the writes from a reconnected client's earlier connections have taken effect. This ends the wait
-    /// that began with [`Outputs::begin_catch_up`].
+    /// Ends the wait that began with [`Outputs::begin_catch_up`]. All writes that the client sent before it reconnected
+    /// have now taken effect.
     fn caught_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -30,8 +30,8 @@ impl Default for ContainerConfig {
     }
 }
 
-/// How many entries of the tree's node table one call to [`Sweep::search`] examines. A call takes one or two
-/// milliseconds if every entry is a container node.
+/// Maximum number of node table entries examined per call to [`Sweep::search`]. A call takes one or two milliseconds if
+/// every entry is a container node.
 const SLOTS_PER_LOOK: u32 = 16_384;
 
 /// Periodically searches the tree for containers and TTL nodes to remove, and returns them one by one.

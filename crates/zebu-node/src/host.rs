@@ -76,7 +76,8 @@ pub trait Host {
     /// Reports requests that will never be answered, because their connections have closed.
     fn abandoned(&mut self, abandoned: Abandoned);
 
-    /// Reports an expired session. The transaction that closes it is being proposed.
+    /// Reports that a session has expired. For a global (ensemble-wide) session, this call does not wait for the
+    /// `closeSession` transaction to commit.
     fn expired(&mut self, session: Expired);
 }
 

@@ -44,8 +44,7 @@ impl LogBatch {
         self.records_from(0, 0)
     }
 
-    /// Returns the transactions from index `count` onwards. The caller must pass that transaction's offset within
-    /// `self.bytes` as `start`.
+    /// Like `records`, but skips the first `count` transactions. `start` must be their total length in bytes.
     fn records_from(&self, count: usize, mut start: usize) -> impl Iterator<Item = (Zxid, &[u8])> + '_ {
         self.ends[count..].iter().map(move |(zxid, end)| {
             let bytes = &self.bytes[start..*end];

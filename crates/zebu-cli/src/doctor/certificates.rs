@@ -16,7 +16,7 @@ const DAY: u64 = 24 * 3600;
 /// Describes what a key store and its trust store are used for.
 #[derive(Clone, Copy)]
 struct Purpose {
-    /// The other end of the TLS connections, as it appears in messages. Examples are "clients" and "other servers".
+    /// Names the TLS peers in diagnostic messages, for example "clients" or "other servers".
     name: &'static str,
     /// Consequence of a missing or invalid store.
     without: &'static str,

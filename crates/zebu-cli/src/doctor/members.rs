@@ -308,8 +308,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Parses a `dump` response and returns the ephemeral nodes whose session is not listed, with their owner ids. Returns
-/// `None` if the format is not recognized.
+/// Finds orphaned ephemeral nodes in a `dump` response. A node is orphaned if its owner is missing from the response's
+/// session list. Returns (session id, path) pairs, or `None` if the format is not recognized.
 fn orphans(dump: &str) -> Option<BTreeSet<(String, String)>> {
     let (sessions, rest) = dump.split_once("ephemeral nodes dump:")?;
     let (nodes, _) = rest.split_once("Connections dump:")?;

@@ -27,10 +27,10 @@ use crate::status::{Ask, verdict};
 use finding::{Findings, Severity};
 use members::Members;
 
-/// Find out what is wrong with a server or its ensemble, and what to do.
+/// Diagnose problems with a server or its ensemble, and suggest fixes.
 ///
-/// With a configuration file: disks, room, data directory, certificates, clock and limits of this machine, and the
-/// servers in the file's list. With addresses: only these servers.
+/// Given a configuration file, checks this machine's disks, free space, data directory, certificates, clock and
+/// resource limits. Also checks the servers listed in the file. Given only addresses, checks just those servers.
 #[derive(Args)]
 #[command(arg_required_else_help = true, after_help = exit_codes::help("Examples:
   zebu doctor /etc/zookeeper/conf/zoo.cfg       this server, and the others in its list

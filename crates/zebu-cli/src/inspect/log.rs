@@ -1,6 +1,8 @@
 //! Prints the transactions in a log file.
 //!
-//! Source: `org.apache.zookeeper.server.persistence.TxnLogToolkit`, whose output contains line breaks after each ACL.
+//! Each transaction is printed on one line, whereas the Java tool inserts a line break after each ACL.
+//!
+//! Source: `org.apache.zookeeper.server.persistence.TxnLogToolkit`.
 
 use std::fs;
 use std::io::Write;

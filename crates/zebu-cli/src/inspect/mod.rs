@@ -28,7 +28,7 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Print the transactions in a log file, or the nodes in a snapshot.
 ///
-/// The output is that of zkTxnLogToolkit.sh and zkSnapShotToolkit.sh. The server may keep running.
+/// Uses the output format of zkTxnLogToolkit.sh and zkSnapShotToolkit.sh. You do not need to stop the server first.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu inspect /var/lib/zookeeper/version-2/log.100000001
@@ -43,10 +43,11 @@ pub(crate) struct Inspect {
     /// Print the data of the nodes in a snapshot, in Base64.
     #[arg(short, long)]
     data: bool,
-    /// Print the sizes of the nodes in a snapshot as JSON, in the format of the program ncdu.
+    /// Print a snapshot's node sizes as JSON that the ncdu disk usage viewer can read.
     #[arg(long, conflicts_with = "data")]
     json: bool,
-    /// Run a tool of Java ZooKeeper: the name of its class, and its arguments. The scripts in `bin` use this.
+    /// Emulate a Java ZooKeeper tool. Takes the tool's class name, followed by its arguments. Used by the scripts in
+    /// the bin directory.
     #[arg(long, value_name = "TOOL", num_args = 1.., allow_hyphen_values = true, exclusive = true, hide = true)]
     java: Vec<OsString>,
 }

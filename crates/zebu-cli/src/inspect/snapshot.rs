@@ -165,7 +165,7 @@ pub(super) fn read(
 
 struct Parts<'h> {
     handle: &'h mut dyn FnMut(Part<'_>) -> io::Result<()>,
-    /// The error returned by the `handle` callback, if one stopped the reading of the snapshot.
+    /// The error from the `handle` callback, if it failed. Such an error aborts the read.
     failed: Option<io::Error>,
 }
 

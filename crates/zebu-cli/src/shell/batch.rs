@@ -15,8 +15,9 @@ use super::{events, output, report, zk_cli};
 
 /// Runs every line, even if an earlier one failed. The exit code is 1 if any line failed.
 ///
-/// With `Format::ZkCli` or after `quit`, the exit code is that of the last command, as in zkCli. Scripts written for
-/// zkCli rely on this: for example, they create nodes that may already exist.
+/// With `Format::ZkCli` or after `quit`, only the last command determines the exit code, as in zkCli. Scripts written
+/// for zkCli rely on earlier failures being ignored. For example, a script may create a node that already exists and
+/// still expect to succeed.
 ///
 /// # Errors
 /// If lines cannot be read, results cannot be written, or the session's thread cannot be started.

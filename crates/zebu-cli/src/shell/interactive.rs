@@ -75,7 +75,8 @@ fn read_commands(
         if is_worth_saving(&line) {
             editor.add_history_entry(&line).map_err(input_error)?;
             if let Some(history) = history {
-                // Ignore errors: if the history file cannot be written, later shells will simply not see this line.
+                // Ignore write errors. At worst, this command will be missing from the history the next time the shell
+                // starts.
                 let _ = editor.append_history(history);
             }
         }

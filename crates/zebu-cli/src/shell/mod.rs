@@ -53,8 +53,8 @@ use words::Word;
 
 /// Read and change a tree: run one command, or open a prompt.
 ///
-/// The commands, their options and their output are those of zkCli. Without a command, a terminal gets a prompt with
-/// history and completion, and each line from a pipe is run as a command.
+/// Commands, options and output are the same as in zkCli. If no command is given, the shell opens an interactive prompt
+/// with history and completion. If input is piped in, the shell runs each line as a command.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zebu shell                                    a prompt, connected to localhost:2181
@@ -87,16 +87,16 @@ pub(crate) struct Shell {
     /// Session timeout to request, in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     timeout: u32,
-    /// Print one JSON document for each command; errors too, on standard error.
+    /// Print each command's result as a JSON document. Errors are printed as JSON on standard error.
     #[arg(long)]
     json: bool,
     /// Print the same lines as zkCli.sh, and exit with the code of the last command.
     #[arg(long, conflicts_with = "json")]
     zkcli: bool,
-    /// Accept a server without a quorum, which serves only reads.
+    /// Allow connecting to a server that has lost its quorum and is in read-only mode.
     #[arg(short = 'r', long)]
     read_only: bool,
-    /// Largest answer to accept, in bytes (jute.maxbuffer of a Java client).
+    /// Maximum response size in bytes, like jute.maxbuffer in the Java client.
     #[arg(long, value_name = "BYTES", default_value_t = 64 << 20, value_parser = clap::value_parser!(u32).range(1024..=1 << 30))]
     max_frame: u32,
     /// Set by -waitforconnection.
@@ -151,10 +151,11 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Reads all keys, certificates and passwords. With `--zkcli`, if the credentials in the Java client settings
-    /// cannot be used, the commands run unauthenticated, as in zkCli. Those settings may be meant for a server, and may
-    /// refer to files that only the server's user can read. A login requested with `--user` or `--jaas` must always
-    /// succeed.
+    /// Loads the TLS and SASL credentials. A failed login is normally an error.
+    ///
+    /// With `--zkcli`, the commands run unauthenticated instead, as in zkCli. The reason is that the Java client
+    /// settings may be meant for a server, and may name files that only the server's user can read. This fallback does
+    /// not apply if the login was requested with `--user` or `--jaas`.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

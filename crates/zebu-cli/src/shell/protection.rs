@@ -20,33 +20,32 @@ const SECTION: &str = "Client";
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "TLS and SASL")]
 pub(crate) struct ProtectionOptions {
-    /// Connect with TLS, to servers with a certificate from an authority in this file (PEM, PKCS12 or JKS).
+    /// Connect with TLS and trust the certificate authorities in this file (PEM, PKCS12 or JKS).
     #[arg(long, value_name = "FILE")]
     trust_store: Option<PathBuf>,
-    /// File that contains the password of the trust store. The variable ZEBU_TRUST_STORE_PASSWORD can contain it
-    /// instead.
+    /// Read the trust store password from this file. Alternatively, set ZEBU_TRUST_STORE_PASSWORD.
     #[arg(long, value_name = "FILE")]
     trust_store_password_file: Option<PathBuf>,
     /// File with the key and the certificate of this client (PEM, PKCS12 or JKS).
     #[arg(long, value_name = "FILE")]
     key_store: Option<PathBuf>,
-    /// File that contains the password of the key store. The variable ZEBU_KEY_STORE_PASSWORD can contain it instead.
+    /// Read the key store password from this file. Alternatively, set ZEBU_KEY_STORE_PASSWORD.
     #[arg(long, value_name = "FILE")]
     key_store_password_file: Option<PathBuf>,
     /// Accept a server whose certificate is for another host name.
     #[arg(long)]
     no_host_name_check: bool,
-    /// Connect with TLS. Only needed if the trust store is in the settings of a Java client.
+    /// Connect with TLS, using the trust store from the Java client settings. Not needed with --trust-store.
     #[arg(long)]
     tls: bool,
     /// User to authenticate as, by SASL with a password (DIGEST-MD5).
     #[arg(long, value_name = "NAME", conflicts_with = "jaas")]
     user: Option<String>,
-    /// File that contains the password of the user. The variable ZEBU_PASSWORD can contain it instead.
+    /// Read the user's password from this file. Alternatively, set ZEBU_PASSWORD.
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
-    /// JAAS file with the user to authenticate as by SASL: user and password, or Kerberos
-    /// (java.security.auth.login.config of a Java client).
+    /// Read SASL credentials (password or Kerberos) from this JAAS file. Equivalent to java.security.auth.login.config
+    /// in the Java client.
     #[arg(long, value_name = "FILE")]
     jaas: Option<PathBuf>,
     /// Section of the JAAS file [default: Client].
@@ -55,7 +54,7 @@ pub(crate) struct ProtectionOptions {
     /// Kerberos principal of the servers [default: zookeeper/HOST].
     #[arg(long, value_name = "NAME")]
     server_principal: Option<String>,
-    /// File with settings of a Java client, as for zkCli.sh -client-configuration.
+    /// Read Java client settings from this file, like zkCli.sh -client-configuration.
     #[arg(long, value_name = "FILE")]
     pub(super) client_configuration: Option<PathBuf>,
     /// Use the settings of a Java client in CLIENT_JVMFLAGS and JVMFLAGS, as zkCli.sh does.
@@ -129,8 +128,8 @@ impl ProtectionOptions {
         Ok(java)
     }
 
-    /// Reads all keys, certificates and passwords. For Kerberos, also logs in to the KDC. Options have precedence over
-    /// the settings of a Java client.
+    /// Loads all keys, certificates and passwords. For Kerberos, also logs in to the KDC. Command-line options override
+    /// the Java client settings in `java`.
     ///
     /// # Errors
     /// If a file is missing or invalid, a password is wrong, or the login fails.

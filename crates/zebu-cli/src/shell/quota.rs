@@ -188,8 +188,8 @@ impl<'a> Quota<'a> {
         }
     }
 
-    /// Rejects a quota if a descendant already has one. When quotas are nested, servers track usage only for the inner
-    /// quota.
+    /// Fails if any node below the target path already has a quota. Nested quotas do not work, because servers track
+    /// usage only for the inner quota.
     fn check_below(&self) -> Result<(), ShellError> {
         let mut found = None;
         let walked = subtree::walk(self.client, &self.place, false, &mut |path| {

@@ -43,7 +43,8 @@ impl Denied {
     }
 }
 
-/// A node whose children have not been visited yet. `children` is its getChildren request, if it has already been sent.
+/// A node whose children have not been visited yet. Once the node's getChildren request has been sent, `children` holds
+/// the ticket for collecting the reply.
 struct Unvisited {
     path: String,
     children: Option<Ticket>,

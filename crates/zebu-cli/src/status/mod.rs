@@ -33,7 +33,7 @@ pub(crate) use word::Word;
 /// Maximum number of servers to query in addition to those named on the command line.
 const ASKED_MAX: usize = 64;
 
-/// Show the state of an ensemble: which server leads, and whether all servers run, are up to date and have equal trees.
+/// Show an ensemble's leader, and check that every server is running, is up to date and has the same data.
 ///
 /// Queries the named servers and all others in their list of servers. They may be zebu or Java servers.
 #[derive(Args)]

@@ -194,8 +194,8 @@ impl Report {
         verdict::member_of(&self.list, &self.seen, index)
     }
 
-    /// Returns how many voting followers are in sync with the leader, and how many observers are. Returns `None` unless
-    /// `one` is the leader and has reported these counts.
+    /// Returns the leader's counts of synced voting followers and synced observers, in that order. Returns `None` if
+    /// the given server is not the leader or did not report the counts.
     fn synced(&self, one: &Seen) -> Option<(u64, u64)> {
         let monitored = one.monitored.as_ref().ok()?;
         let leads = one.served.as_ref().is_ok_and(|served| served.mode == Mode::Leader);

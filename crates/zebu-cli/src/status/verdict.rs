@@ -73,9 +73,7 @@ pub(crate) struct Known {
     pub(crate) port: u16,
 }
 
-/// Returns the addresses at which to query the ensemble's members. The membership list omits TLS-only ports, and may
-/// lack other client ports too. If a member's port is missing, or `only_tls` is set, assumes the port of `known`, a
-/// server whose address is already known. Ensembles usually use the same port on every host.
+/// Returns the client addresses at which to query the ensemble's members.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,
@@ -314,8 +312,8 @@ impl Verdict {
         let mut known = known.peekable();
         let Some((first, list)) = known.next() else { return };
         for (other, theirs) in known {
-            // Compare the servers in the two membership lists, not the lists' version numbers. Those are meaningful
-            // only if the ensemble uses dynamic reconfiguration.
+            // Compare the lists by their members. A list's version number is meaningful only if the ensemble uses
+            // dynamic reconfiguration.
             if !list.has_same_servers(theirs) {
                 self.problem(format!(
                     "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \

@@ -237,7 +237,8 @@ impl<C: Connection> Clients<C> {
         self.syncs_due.insert((due, key));
     }
 
-    /// Returns the next connection that was waiting for a transaction that has now been applied.
+    /// Removes and returns the next connection whose wait is over. A connection's wait is over once `applied` has
+    /// reached the zxid that was passed to `await_transaction`.
     pub(super) fn next_synced(&mut self, applied: Zxid) -> Option<Key> {
         let (due, _) = self.syncs_due.first()?;
         if *due > applied {

@@ -212,8 +212,8 @@ impl<C: Connection> Node<C> {
         Ok(host.log(batch)?.and_then(|batch| self.logged(batch)))
     }
 
-    /// Skips the log write for the next batch of transactions, so that they never reach the disk. Returns the batch's
-    /// last zxid.
+    /// Discards the next batch of transactions instead of writing it to disk. This is for observers that run without a
+    /// transaction log. Returns the batch's last zxid.
     pub fn skip_log(&mut self) -> Option<Zxid> {
         let batch = self.next_batch()?;
         let last = batch.last_zxid();
@@ -244,8 +244,8 @@ impl<C: Connection> Node<C> {
         self.common.history.logged
     }
 
-    /// Records that the in-memory tree matches the files on disk again, after either the tree or the files were
-    /// replaced. `last` is the last transaction in the log.
+    /// Marks the in-memory tree as consistent with the files on disk. Call this after replacing either the tree or the
+    /// files. `last` is the last transaction in the log.
     pub const fn log_ends_with(&mut self, last: Zxid) {
         self.common.history.logged = last;
         self.common.history.is_from_disk = true;
@@ -598,8 +598,8 @@ struct WatchNotifier<'a, C, O> {
     outputs: &'a mut O,
     zxid: Zxid,
     settings: &'a Settings,
-    /// The closing session whose ephemeral nodes this transaction deletes. If set, each deletion is reported through
-    /// `Outputs::ephemeral_deleted`, for the audit log.
+    /// The session that this transaction closes, if any. Each ephemeral node deleted with the session is reported to
+    /// `Outputs::ephemeral_deleted` for the audit log.
     ended: Option<SessionId>,
 }
 

@@ -22,9 +22,9 @@ pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCod
     safe_for_any_leader(op, Request::decode(op, body), body)
 }
 
-/// Returns a version of the request `body` that cannot crash or hang a Java leader, or an error code if the request
-/// must not be forwarded. Unlike [`for_any_leader`], takes the result of decoding `body`, so that the caller need not
-/// decode it twice.
+/// Makes a request safe to forward, so that it cannot crash or hang a Java leader. Returns the body to send, or an
+/// error code if the request must not be forwarded. This is [`for_any_leader`] for callers that have already decoded
+/// `body`. They pass the result as `request`.
 pub(super) fn safe_for_any_leader<'a>(
     op: OpCode,
     request: Result<Request<'_>, DecodeError>,
@@ -58,9 +58,9 @@ fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Rewrites the operations in a multi that would crash or hang a Java leader. An invalid operation is replaced with one
-/// that every leader refuses safely, and quota data is converted to a format that Java can parse. Returns the new
-/// request body, or `None` if nothing needs rewriting.
+/// Rewrites a multi so that it cannot crash or hang a Java leader. A dangerous operation is replaced with one that
+/// every leader refuses safely. Quota data is converted to a format that Java can parse. Returns the new request body,
+/// or `None` if nothing needs rewriting.
 fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     let texts: Vec<Option<String>> = multi.ops.iter().map(readable_data).collect();
     let mut is_fatal = false;

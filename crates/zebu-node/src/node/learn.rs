@@ -1,5 +1,5 @@
-//! The learner side of a node. Forwards client writes to the leader and recognizes the resulting transactions among the
-//! leader's proposals.
+//! Request handling on followers and observers. These servers forward client writes to the leader, then match the
+//! leader's proposals to the waiting clients.
 //!
 //! Source: `FollowerRequestProcessor`, `ObserverRequestProcessor`, `CommitProcessor`, `LearnerSessionTracker`.
 
@@ -75,13 +75,13 @@ pub(super) struct Learning<C> {
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// Maps each session to the server that its client last connected to. That is either this server or an observer
-    /// that replicates from this server. A session gets an entry only once an observer has asked to revalidate it.
+    /// Tracks which server each client last connected to: this server or one of its observers. Only sessions that an
+    /// observer has asked to revalidate are tracked.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     heard_since: Millis,
-    /// Sessions whose clients were active after `heard_since` and then disconnected. Each session is paired with its
-    /// timeout in milliseconds.
+    /// Sessions to include in the next activity report to the leader, even though their clients have disconnected.
+    /// These clients were active after the previous report. Each entry includes the session timeout in milliseconds.
     departed: Vec<(SessionId, u64)>,
     /// Time of the last connect request.
     pub(super) seen_at: Millis,
@@ -237,7 +237,7 @@ impl<C: Connection> Learning<C> {
         self.left_behind.remove(&session);
     }
 
-    /// Returns the local client waiting for `record`, a transaction from the leader.
+    /// Returns the local client that is waiting for `record`, a transaction from the leader.
     ///
     /// Some clients restart their xids on each connection. A write from an old connection must therefore not be
     /// mistaken for a request on the new one. If the old connection was to this server, its unfinished writes are on
@@ -279,9 +279,9 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// Starts the next report of client activity to the leader. The result has two parts. The first is the time of the
-    /// previous report. The second lists the sessions of recently active clients that have since disconnected, each
-    /// with its timeout. Returns `None` if no report is due yet.
+    /// Takes the data for the next client activity report to the leader, or returns `None` if no report is due. The
+    /// data is the time of the previous report, and the sessions of recently active clients that have disconnected.
+    /// Each session comes with its timeout.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {

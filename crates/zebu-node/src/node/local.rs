@@ -177,8 +177,8 @@ impl<C: Connection> Node<C> {
 
 /// Global sessions that ended recently.
 pub(super) struct RecentlyEndedSessions {
-    /// Minimum time for which an ended session is remembered. This equals the maximum session timeout, because a live
-    /// client never stays silent for longer than that.
+    /// Minimum time to remember an ended session, so that late writes from its client can be refused. This equals the
+    /// maximum session timeout, because a live client contacts its server at least that often.
     kept_ms: u64,
     lately: BTreeSet<SessionId>,
     before: BTreeSet<SessionId>,
@@ -218,9 +218,9 @@ const fn is_create(op: OpCode) -> bool {
     )
 }
 
-/// Returns whether a write creates an ephemeral node. All four create operations are checked, whereas Java ZooKeeper
-/// checks only two. The other two also create an ephemeral node if their flags ask for one, although no client sends
-/// such flags on purpose.
+/// Returns whether a write creates an ephemeral node. Java ZooKeeper checks only `create` and `create2`. This function
+/// also checks `createContainer` and `createTTL`, because they too create an ephemeral node if their flags ask for one.
+/// No client sends such flags on purpose.
 pub(super) fn makes_ephemeral(request: &Request<'_>) -> bool {
     let is_ephemeral =
         |create: &CreateRequest<'_>| CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_ephemeral);

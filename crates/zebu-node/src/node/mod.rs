@@ -112,8 +112,9 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
-/// The server to which a session's client last connected. Leaders track this, and so do followers that serve observers.
-/// It is kept after the client disconnects, so that delayed requests forwarded by other servers can be recognized.
+/// Identifies the server that a session's client last connected to. Leaders track this, and so do followers that serve
+/// observers. They remember the owner after the client disconnects, in order to recognize delayed requests forwarded by
+/// other servers.
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,7 +196,8 @@ impl<C: Connection> Common<C> {
     fn begin_role(&mut self, replica: &Replica, now: Now) {
         replica.lead_from(Zxid::ZERO);
         self.clients = Clients::with_sessions_of(replica.tree(), self.config.tick_ms, now.mono);
-        // The wall clock may have been set back, but session ids must never repeat.
+        // Session ids are derived from the wall clock, which may have been set back. Never decrease `next_session`, or
+        // ids could repeat.
         let first = first_session_id(
             self.config.sid,
             self.settings.owner_rules,
@@ -398,8 +400,8 @@ impl<C: Connection> Node<C> {
         (digests.divergences, digests.last_divergence)
     }
 
-    /// Takes the batch of transactions that are waiting to be logged. `empty` becomes the next batch, so that its
-    /// memory is reused. See also [`Node::write_log`].
+    /// Takes the batch of transactions that are waiting to be logged. The caller supplies an empty batch in exchange,
+    /// so that its memory can be reused. See also [`Node::write_log`].
     pub fn take_log(&mut self, empty: LogBatch) -> LogBatch {
         core::mem::replace(&mut self.common.history.log, empty)
     }

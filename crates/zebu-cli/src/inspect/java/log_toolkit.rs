@@ -38,8 +38,8 @@ pub(super) struct LogToolkit {
     /// With -r, replace all wrong checksums without asking.
     #[arg(short, long)]
     yes: bool,
-    /// Write a copy that ends with the transaction of -z to FILE.choppedZXID, where ZXID is a decimal
-    /// number.
+    /// Copy the log up to and including the transaction given by -z. The copy is named FILE.choppedZXID, with ZXID in
+    /// decimal.
     #[arg(short, long, requires = "zxid")]
     chop: bool,
     /// The last transaction for -c, such as 0x100000003 or 4294967299.

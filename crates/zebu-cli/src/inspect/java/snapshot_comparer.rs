@@ -12,7 +12,7 @@ use clap::Args;
 use crate::inspect::tree_sizes::{Subtree, subtrees};
 use crate::inspect::{FileKind, InspectError, one_line};
 
-/// Print the nodes of two snapshots below which the number of nodes or the size of their data differs.
+/// Compare two snapshots and print the subtrees that differ in node count or data size.
 #[derive(Args)]
 #[command(allow_negative_numbers = true)]
 pub(super) struct SnapshotComparer {
@@ -22,10 +22,10 @@ pub(super) struct SnapshotComparer {
     /// The second snapshot.
     #[arg(short, long, value_name = "FILE")]
     right: PathBuf,
-    /// Print nodes below which the size of the data differs by more than this number of bytes.
+    /// Print subtrees whose data size differs by more than COUNT bytes.
     #[arg(short, long, value_name = "COUNT")]
     bytes: i32,
-    /// Print nodes below which the number of nodes differs by more than this.
+    /// Print subtrees whose node count differs by more than COUNT.
     #[arg(short, long, value_name = "COUNT")]
     nodes: i32,
     /// Print every comparison.

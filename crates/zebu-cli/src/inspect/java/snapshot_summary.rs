@@ -10,7 +10,7 @@ use clap::Args;
 use crate::inspect::tree_sizes::subtrees;
 use crate::inspect::{FileKind, InspectError, one_line, snapshot};
 
-/// Print how many nodes and how much data are below each node of a snapshot that has children.
+/// Print the node count and data size of each subtree in a snapshot. Leaf nodes are not listed.
 #[derive(Args)]
 #[command(allow_negative_numbers = true)]
 pub(super) struct SnapshotSummary {

@@ -282,7 +282,7 @@ fn silent_server_is_abandoned_after_the_timeout() {
         matches!(error, ClientError::ConnectionLost(Loss::Silent(_))),
         "{error:?}"
     );
-    // There is no other server, so the session expires when its timeout has elapsed.
+    // The client tries to reconnect, but its only server no longer responds. The session therefore times out.
     assert_eq!(events.recv().unwrap(), Event::State(SessionState::Connected));
     assert_eq!(events.recv().unwrap(), Event::State(SessionState::Connecting));
     assert_eq!(events.recv().unwrap(), Event::State(SessionState::Ended(End::Expired)));
