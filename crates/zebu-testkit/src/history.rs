@@ -25,8 +25,8 @@ pub struct Record {
     pub connection: u32,
     /// Id of the session that the request was sent on.
     pub session: i64,
-    /// If this request gets a reply, the server must keep the session alive for at least this many milliseconds after
-    /// the request was sent. 0 if unknown.
+    /// The session's guaranteed lifetime in milliseconds, counted from when this request was sent. The guarantee
+    /// applies only if the request got a reply. 0 if unknown.
     #[serde(default)]
     pub lives_ms: u64,
     /// Id of the server that the request was sent to.

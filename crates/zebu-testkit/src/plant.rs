@@ -21,7 +21,7 @@ pub enum Plant {
     Reorder,
     /// A read shows a write that was refused.
     DirtyRead,
-    /// A read returns outdated data: the version before the one that was current at the read's zxid.
+    /// A read returns data that had already been overwritten at the read's zxid.
     StaleRead,
     /// A session reads an older state than it has seen before.
     SessionBack,

@@ -28,8 +28,8 @@ use crate::{
     Validity,
 };
 
-/// Maximum number of servers to warn about because their certificate does not match their host name. Each server gets
-/// only one warning.
+/// Limits the warnings about certificates that do not match a server's host name. The warning is logged once per
+/// server, for at most this many servers.
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);

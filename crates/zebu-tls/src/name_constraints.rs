@@ -25,7 +25,7 @@ enum Position {
     OtherType,
     Inside,
     Outside,
-    /// This module cannot compare the name with the constraint.
+    /// The result is unknown, because the name or the constraint is malformed or has an unsupported form.
     Unknown,
 }
 
@@ -132,7 +132,8 @@ fn position(name: &GeneralName<'_>, tree: &GeneralName<'_>) -> Position {
     }
 }
 
-/// Returns whether a distinguished name has `tree` as a prefix.
+/// Returns whether the distinguished name `name` starts with all components of the constraint `tree`. For example,
+/// `C=US, O=Acme, CN=host` starts with `C=US, O=Acme`.
 fn is_below(name: &X509Name<'_>, tree: &X509Name<'_>) -> Option<bool> {
     let mut parts = name.iter();
     for expected in tree.iter() {

@@ -55,9 +55,11 @@ pub(crate) enum Flaw {
 /// Rechecks a certificate that the TLS library rejected. Accepts it if a trusted CA issued it, directly or through
 /// intermediates sent by the peer.
 ///
-/// If `is_ordinary` is false, only unusual certificates can pass: X.509 version 1 certificates, CA certificates, and
-/// certificates with `anyExtendedKeyUsage`. If it is true, ordinary client and server certificates can pass too. Set it
-/// when the library's error concerns an extension that this module can check.
+/// By default, only unusual certificates can pass: X.509 version 1 certificates, CA certificates, and certificates with
+/// `anyExtendedKeyUsage`.
+///
+/// Set `is_ordinary` to let normal client and server certificates pass too. This is appropriate if the library objected
+/// to an extension that this module can check itself.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -135,7 +137,8 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // `free` is the number of further certificates that the chain may have before a policy becomes mandatory.
+    // A CA can set `requireExplicitPolicy` to N, which means that only N more certificates may follow before a
+    // certificate policy is required. `free` counts down from the strictest such limit.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -173,12 +176,11 @@ fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }
 
-/// Returns whether the peer may use this certificate as a TLS client or server, according to `role`. An X.509 version 1
-/// certificate always passes, because it has no usage restrictions. Any other certificate must permit signing and the
-/// given role.
+/// Returns whether the peer may use this certificate in the given `role`, as TLS client or server. X.509 version 1 has
+/// no usage restrictions, so those certificates always pass. All others must permit both signing and the role.
 ///
-/// Set `is_ordinary` to accept ordinary client and server certificates. Without it, a certificate of a later version
-/// passes only if it is a CA certificate or has `anyExtendedKeyUsage`.
+/// Normal client and server certificates pass only if `is_ordinary` is set. CA certificates and certificates with
+/// `anyExtendedKeyUsage` do not need that flag.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;

@@ -130,9 +130,9 @@ impl Trust {
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // The TLS library objected to an intermediate CA's extended key usage, which Java does not check. Our own
-            // check ignores that extension, but found no chain to a trusted CA. Report the missing chain, because that
-            // is the error to fix.
+            // Report the unknown issuer, because that is the problem the operator must fix. The TLS library's error is
+            // misleading here. It is about an intermediate CA's extended key usage, which both Java and our own check
+            // ignore.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }
@@ -500,7 +500,7 @@ impl PeerCertificate {
     /// Checks whether the certificate was issued for one of `names`, the expected names of the peer.
     ///
     /// # Errors
-    /// If no name matches and the settings say to refuse mismatches.
+    /// If no name matches and `mismatch` is `Mismatch::Refused`.
     pub fn check_names(&self, names: &[String], mismatch: Mismatch) -> Result<(), TlsError> {
         if mismatch == Mismatch::Ignored || names.iter().any(|name| host_names::is_for(self.der(), name)) {
             return Ok(());

@@ -12,7 +12,7 @@ use crate::node::{Content, ROOT, Slot};
 use crate::tree::{QUOTA, Tree, digest_prefix};
 use crate::{Rights, digest, quota};
 
-/// How often the tree digest is recorded in the log of recent digests: at every zxid that is a multiple of this number.
+/// The tree digest is added to the log of recent digests whenever the zxid is a multiple of this number.
 const DIGEST_LOG_INTERVAL: i64 = 128;
 /// Maximum number of digests in the digest log.
 const DIGEST_LOG_LIMIT: usize = 1024;
@@ -114,9 +114,9 @@ impl Tree {
         if let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
-                // A `parent_cversion` of −1 means that the transaction was logged by Java ZooKeeper before 3.4. Leave
-                // the parent unchanged in that case, because the existing node has already been counted in its
-                // `cversion`.
+                // Java ZooKeeper before 3.4 did not log `parent_cversion`, so the field is −1. Do not increment the
+                // parent's `cversion` in that case. The node to create is already in the tree, so the parent has
+                // already counted it.
                 if create.parent_cversion != -1 {
                     raise(parent, header.zxid, create.parent_cversion);
                 }

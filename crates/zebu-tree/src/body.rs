@@ -292,7 +292,7 @@ fn put_pair(out: &mut Vec<u8>, first: i64, second: i64) {
     let (first_len, second_len) = (len(first), len(second));
     out.push(first_len | second_len << 4);
     for (number, len) in [(first, first_len), (second, second_len)] {
-        // Writing all eight bytes and truncating the excess is faster than a variable-length copy.
+        // Append the whole 8-byte integer, then cut off the unused bytes. This is faster than a variable-length copy.
         let end = out.len() + usize::from(len);
         out.extend_from_slice(&number.to_le_bytes());
         out.truncate(end);

@@ -27,7 +27,8 @@ pub(crate) fn prefix(path: &str, data: &[u8]) -> u32 {
     prefix_of_bytes(if path == "/" { b"" } else { path.as_bytes() }, data)
 }
 
-/// Like [`prefix`], but for a path in any character set.
+/// Returns the CRC-32 of a node's path and data. Unlike [`prefix`], takes the path as raw bytes, so the path need not
+/// be UTF-8.
 pub(crate) fn prefix_of_bytes(path: &[u8], data: &[u8]) -> u32 {
     let mut hasher = Hasher::new();
     let mut both = [0; JOINED_BYTES_MAX];

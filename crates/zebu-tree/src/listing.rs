@@ -22,10 +22,10 @@ use crate::tree::NodeView;
 /// Target number of child names per page. Smaller pages are cheaper to reread after a change, but a long child list
 /// needs more of them.
 const PAGE_CHILDREN: usize = 2048;
-/// Maximum number of 1024-slot groups that one page of child names may cover. Without this limit, filling a single page
-/// could take a scan of the whole tree, because a node's children can be spread far apart.
+/// Limits how much of the tree is scanned to fill one page of child names. The unit is a group of 1024 node slots. A
+/// node's children can be stored far apart, so without a limit one page could require scanning the whole tree.
 const PAGE_GROUPS_MAX: usize = 64;
-/// Estimated cost of copying one child's name into the list. Checking whether a node is a child costs 1.
+/// Copying a child's name into the list takes about as long as scanning this many nodes.
 const NAME_COST: usize = 8;
 
 /// A node's child list, read in batches. Holds the names read so far, and must always be used with the same tree.
@@ -38,24 +38,24 @@ pub struct Listing {
     /// size if the child list changes faster than it can be read.
     portion_min: usize,
     portion: usize,
-    /// Number of times an entry of `pages` has been filled or refreshed. A high count means that the children change
-    /// faster than they can be read. `update` then doubles the work it does per call. The count restarts at that point,
-    /// and also when the list is complete.
+    /// Number of page reads so far, including rereads of stale pages. If it exceeds twice the number of pages, the
+    /// children are changing too fast for the reader to keep up, and the batch size is doubled. Reset to 0 after each
+    /// doubling, and when the list is complete.
     read: usize,
 }
 
 #[derive(Default)]
 struct Page {
-    /// Detects whether this page is stale. The tree counts the insertions and removals in the slots that the page
-    /// covers, and this field holds that count as of the last read. `None` if the page has not been read yet.
+    /// The tree's change count for this page's slots, saved when the page was read. Inserting or removing a node raises
+    /// the tree's count, so a different count means that the page is stale. `None` if the page has not been read yet.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,
 }
 
 impl Listing {
-    /// Creates an empty child list. Each call to [`Listing::update`] will scan about `portion` nodes of the tree for
-    /// children, at about 2 ns per node.
+    /// Creates an empty child list. `portion` is the batch size: roughly how many nodes each call to
+    /// [`Listing::update`] scans. Scanning takes about 2 ns per node.
     #[must_use]
     pub const fn new(portion: usize) -> Self {
         Self {

@@ -213,9 +213,11 @@ impl Nodes {
         })
     }
 
-    /// Adds a node as a child of `parent`, and returns its slot. The root is its own parent, but not its own child. A
-    /// node with children must store the CRC-32 of its path and data, for the tree digest. So when `parent` gets its
-    /// first child, `parent_prefix` is called to compute that CRC-32.
+    /// Adds a node as a child of `parent`, and returns its slot. The root is inserted with itself as `parent`, but is
+    /// not added to its own child list.
+    ///
+    /// `parent_prefix` computes the CRC-32 of the parent's path and data. Every node with children caches that value
+    /// for the tree digest, so the callback is needed when the parent gets its first child.
     pub(crate) fn insert(
         &mut self,
         parent: Slot,
@@ -273,9 +275,11 @@ impl Nodes {
         })
     }
 
-    /// Modifies a node by calling `change` on it. Cannot replace the node's data. If `change` modifies the metadata or
-    /// the children, it must also fill in `Body::prefix`, the cached checksum of the node's path and data. Otherwise,
-    /// storing the modified node can panic.
+    /// Modifies a node by calling `change` on it. Cannot replace the node's data.
+    ///
+    /// Nodes with children or updated metadata are stored together with `Body::prefix`, the CRC-32 of their path and
+    /// data. So if `change` modifies the children or the metadata, it must make sure that `prefix` is set. Otherwise,
+    /// storing the node can panic.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -421,14 +425,15 @@ const CHUNK: usize = 1024;
 /// insertions and removals, which lets readers detect changes.
 pub(crate) const GROUP: usize = CHUNK;
 
-/// The positions of all nodes, indexed by slot.
+/// The table of all nodes. A node's index in this table is called its slot. Each entry links the node to its parent and
+/// its next sibling.
 ///
 /// A parent's slot number is always lower than its children's. Reading the slots in order therefore yields parents
 /// before their children, as snapshots require.
 #[derive(Default)]
 pub(crate) struct Slots {
     chunks: Vec<Vec<Link>>,
-    /// For each group of consecutive slots, how many times a node has been inserted or removed there.
+    /// One change counter per group of slots. Inserting or removing a node increments the counter of its group.
     changes: Vec<u64>,
     free: BTreeSet<Slot>,
     used: usize,
@@ -442,8 +447,7 @@ impl Slots {
         }
     }
 
-    /// Iterates over the nodes whose slot number is greater than `top`, yielding each node's slot and its parent's
-    /// slot.
+    /// Iterates over all nodes stored after slot `top`. Yields the slot of each node and the slot of its parent.
     fn parents_behind(&self, top: Slot) -> impl Iterator<Item = (Slot, Slot)> + '_ {
         let (chunk, within) = (top as usize / CHUNK, top as usize % CHUNK + 1);
         let first = self.chunks[chunk].get(within..).unwrap_or_default();

@@ -339,15 +339,16 @@ impl Pending {
         }
     }
 
-    /// Undoes the most recent changes, until the undo log is `mark` entries long. The `order` and `owned` queues are
-    /// not cleaned up. Stale keys in them are harmless, because every lookup verifies its result.
+    /// Undoes the most recent changes, until `mark` entries remain in the undo log. This leaves stale keys in the
+    /// `order` and `owned` queues. They are harmless, because the code that reads those queues checks each key against
+    /// the current records.
     fn rollback(&mut self, mark: usize) {
         while self.undo.replaced.len() > mark {
             let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
                 break;
             };
-            // Restore the node's earlier pending state only if that state has not been applied to the tree yet.
-            // Otherwise, the tree is up to date and the node needs no pending record.
+            // The undone change may have replaced an earlier pending change to the same node. Put the earlier change
+            // back, unless it has been applied in the meantime. In that case, the tree already has the right state.
             let before = before.filter(|(zxid, _)| *zxid > self.applied);
             if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
                 match before {
@@ -489,8 +490,8 @@ impl Pending {
     fn delete(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str, version: i32) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
         let path = deletable(path)?;
-        // Java servers crash when they delete a misplaced quota node, such as `/zookeeper/zookeeper_limits`, so refuse
-        // the request. Only a Java leader or an older version of zebu can have created such a node.
+        // Refuse to delete a misplaced quota node, such as `/zookeeper/zookeeper_limits`, because the deletion would
+        // crash Java servers. Only a Java leader or an older version of zebu can have created such a node.
         check(!quota::is_fatal(path), ErrorCode::BadArguments)?;
         let (parent_path, _) = path::split(path).ok_or(ErrorCode::BadArguments)?;
         let parent = self.node(tree, parent_path).ok_or(ErrorCode::NoNode)?;

@@ -58,9 +58,9 @@ pub fn is_fatal(path: &str) -> bool {
     !limited.any(|char| char == '/') || begins_with_limits()
 }
 
-/// Rewrites the data of a new `zookeeper_limits` node in a form that all Java servers can parse. Returns `None` if
-/// `data` can be stored unchanged. Unlike [`readable`], this function skips `zookeeper_stats` nodes, because the server
-/// overwrites their data with the current usage when it creates them.
+/// A variant of [`readable`] for creating a node. Returns quota limits in a form that all Java servers can parse, or
+/// `None` to store `data` unchanged. A new `zookeeper_stats` node needs no conversion, because the server immediately
+/// overwrites its data with the current usage.
 #[must_use]
 pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
     if path.ends_with(STATS) {

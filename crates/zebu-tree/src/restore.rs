@@ -63,8 +63,8 @@ const USAGE: u8 = 1 << 6;
 /// current tree is compared with the snapshot.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
-/// Nodes are created in three passes: quota definitions, then quota usage nodes, then all other nodes. Each entry is
-/// the flag that selects the nodes for one pass.
+/// The order in which nodes are created. Quota definitions (flag `LIMITS`) come first, then quota usage nodes (flag
+/// `USAGE`), then all nodes with neither flag.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
 /// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
@@ -301,9 +301,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // Recreating an ancestor also deletes and recreates its descendants, and they must keep their child
-                // counters. To see whether this node is one of them, look up its full path in the snapshot. Skip the
-                // lookup if `counters` is empty, because then no node is being recreated.
+                // The parent has no match in the snapshot, but it may be about to be recreated. This node would then be
+                // recreated too, and must keep its `cversion`. So look for this node in the snapshot by its full path.
+                // `counters` has an entry for every node to recreate, so the lookup is needless if that map is empty.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -348,9 +348,9 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a quota's `zookeeper_stats` node must be recreated to recount the usage. The server tracks usage
-    /// only while a quota has limits. So if the restore adds limits to a quota that has none, the stored usage may be
-    /// out of date.
+    /// Returns whether a `zookeeper_stats` node must be recreated, which makes the server recount the quota's usage.
+    /// This is necessary if the restore adds a missing `zookeeper_limits` node next to it. The server does not track
+    /// usage while that node is missing, so the stored usage may be out of date.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();
@@ -557,8 +557,8 @@ impl Tree {
     }
 }
 
-/// Returns whether the node with the flags `plan` and the given `name` is a quota's `zookeeper_stats` node. The server
-/// maintains the data of these nodes itself.
+/// Returns whether a node is a quota's `zookeeper_stats` node, whose data the server maintains itself. `plan` holds the
+/// node's flags, such as `USAGE`.
 fn is_usage(plan: u8, name: &[u8]) -> bool {
     plan & USAGE != 0 && name == quota::STATS.as_bytes()
 }

@@ -109,8 +109,8 @@ impl Debug for QuotaRefused {
     }
 }
 
-/// Any two of these callbacks compare equal. They do not affect the tree, so they should not make two sets of tree
-/// settings differ.
+/// All `QuotaRefused` values are equal, so comparing two `Settings` ignores this callback. The callback has no effect
+/// on the tree.
 impl PartialEq for QuotaRefused {
     fn eq(&self, _: &Self) -> bool {
         true

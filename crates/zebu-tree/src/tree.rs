@@ -350,7 +350,7 @@ impl Tree {
         self.nodes.first_child(slot).or_else(|| self.next_beyond(top, slot))
     }
 
-    /// Returns the node that follows `slot` and all its descendants in a depth-first walk of the subtree at `top`.
+    /// Returns the next node in a depth-first walk of the subtree at `top`, skipping the descendants of `slot`.
     fn next_beyond(&self, top: Slot, slot: Slot) -> Option<Slot> {
         let mut at = slot;
         while at != top {

@@ -35,8 +35,8 @@ pub enum Verdict {
     Different(Divergence),
 }
 
-/// The result of comparing the tree's digest with the digests stored in the transaction log, while that log was
-/// replayed.
+/// The results of the digest checks made during log replay. Each check compares the tree's digest with the digest
+/// logged for a transaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
     /// Number of transactions after which the tree's digest differed from the logged digest.
@@ -73,9 +73,9 @@ impl Tree {
         }
         if expected == self.digest {
             if self.foreign_paths > 0 {
-                // Equal digests show that the leader now uses UTF-8, so forget any other character set detected earlier
-                // in this epoch. The character set can change within an epoch, because a standalone server keeps its
-                // epoch when restarted with a different locale.
+                // The tree has non-ASCII paths, so the digests can match only if the leader encodes paths as UTF-8, as
+                // zebu does. Forget any other character set detected earlier in this epoch. A standalone server can
+                // switch character sets within an epoch, by restarting with a different locale.
                 self.charset = None;
             }
             return Verdict::Equal;
@@ -217,8 +217,8 @@ mod tests {
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);
-        // The mismatches above were blamed on the leader's character set. A matching digest proves that the leader uses
-        // UTF-8, so the next mismatch must be reported as a real difference.
+        // So far, the tree has assumed that the leader does not use UTF-8, and has ignored digest mismatches. One
+        // matching digest disproves that assumption. The next mismatch must therefore be reported.
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         assert!(is_different(verdict(&mut tree, other)));
     }

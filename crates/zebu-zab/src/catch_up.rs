@@ -32,13 +32,14 @@ pub struct LogRead {
     pub learner: LearnerId,
     /// The last transaction that the learner has.
     pub after: Zxid,
-    /// Last transaction to read. It is already durable. If it equals `after`, the request reads nothing. Such an empty
-    /// request is only a way to wait until the learner has received all data sent so far.
+    /// The zxid of the last transaction to read, which is already durable. If `until` equals `after`, there is nothing
+    /// to read. Such an empty read is used to wait until the learner has received all data sent so far.
     pub until: Zxid,
     /// Stop reading once the transactions add up to this many bytes. The result must contain at least one transaction,
     /// whatever its size.
     pub bytes: usize,
-    /// Whether the server may decline to read the log for this request. The learner then receives a snapshot instead.
+    /// Whether the server may skip this read and send the learner a snapshot instead, for example because the learner
+    /// is missing too many transactions.
     pub may_be_declined: bool,
 }
 
@@ -118,8 +119,8 @@ pub(crate) enum Next {
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// The last transaction in the on-disk log, or `None` if log reads are disabled. Flow control depends on log reads,
-    /// so with `None` a learner is sent all its missing transactions at once.
+    /// The last transaction in the on-disk log, or `None` if log reads are disabled. The pause between two batches is
+    /// implemented as an empty log read. So with `None`, a learner is sent all its missing transactions in one batch.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -160,8 +161,8 @@ impl CatchUp {
         }
     }
 
-    /// Records that the learner has received all transactions after `zxid` as proposals, so its log contains them.
-    /// Earlier transactions may be only in its snapshot.
+    /// Records that the learner's log contains all its transactions after `zxid`. The learner may have received earlier
+    /// transactions in a snapshot, in which case they are not in its log.
     pub(crate) const fn logged_after(self, zxid: Option<Zxid>) -> Self {
         Self {
             logged_after: zxid,
@@ -174,8 +175,7 @@ impl CatchUp {
         self.sent.map(|(kind, _)| kind)
     }
 
-    /// Returns a lower bound for the transactions that the learner still needs. Those with a higher zxid must stay in
-    /// memory.
+    /// Returns the zxid after which all transactions must stay in memory, because the learner still needs them.
     pub(crate) const fn needed_after(&self) -> Option<Zxid> {
         self.needed_after
     }
@@ -214,9 +214,8 @@ impl CatchUp {
         };
         match part.filter(|part| part.continues(sent)) {
             Some(part) => self.send(part.entries, out),
-            // No transactions are expected here, because this request only waited for the learner to receive the
-            // earlier data. If the next transactions were evicted from memory during the wait, `next` reads them from
-            // the log.
+            // `pause` issued this log read only to wait for the learner, so an empty result is normal. If transactions
+            // were evicted from memory during the wait, `next` reads them from the log.
             None if self.is_pausing => {}
             None => return Next::Lost,
         }
@@ -305,8 +304,8 @@ impl CatchUp {
         })
     }
 
-    /// Pauses the synchronization until the learner has received everything sent so far. The pause is implemented as an
-    /// empty log read. This works because the driver answers a log read only after all earlier data has been delivered.
+    /// Waits until the learner has received everything sent so far, by requesting an empty log read. The server's I/O
+    /// layer answers a log read only after it has delivered all earlier data, so the answer ends the wait.
     const fn pause(&mut self, sent: Zxid) -> Next {
         self.needed_after = Some(sent);
         self.is_pausing = true;
@@ -340,8 +339,8 @@ impl LogReads {
     /// Removes and returns the next log read that is ready to start. A read must wait until its first transaction is
     /// durable on this server, since a quorum of other servers may have committed that transaction sooner.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
-        // Until an epoch's first transaction is durable, `durable` holds the zxid that marks the start of the epoch.
-        // The log has no record with that zxid, so a read cannot end there.
+        // A read must end at a real log record. Early in an epoch, `durable` can be a zxid with counter 0, such as
+        // 0x300000000. Such a zxid has no record, so a read that would end there must wait.
         let ends_with_txn = |read: &LogRead| durable >= read.until || durable.counter() != 0;
         let is_there = |read: &LogRead| read.until == read.after || durable > read.after && ends_with_txn(read);
         let read = self

@@ -19,8 +19,8 @@ use crate::vote::Ballot;
 /// voter that may have lost data.
 const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 
-/// In a two-voter ensemble, how long a voter waits for a vote from its peer before leading alone. The wait applies only
-/// if the peer is reachable but silent. It is long enough for a peer that is just starting up to reply.
+/// How long a voter in a two-voter ensemble waits for a reachable but silent peer before leading alone. The delay gives
+/// a peer that is still starting up enough time to vote.
 const SURVIVOR_WAIT_MS: u64 = 4000;
 
 /// How long a server looks for a leader before it also asks the observers for the current configuration. If every voter
@@ -125,8 +125,8 @@ struct Looking {
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that are already leading or following, whichever election round the votes belong to.
     outside: BTreeMap<Sid, Ballot>,
-    /// The most recently answered vote from each server, kept to avoid answering the same vote twice. Cleared at each
-    /// periodic resend of this server's proposal.
+    /// For each sender, the last vote that this server replied to. A repeat of that vote gets no reply. The map is
+    /// cleared whenever this server's resend timer fires.
     answered: BTreeMap<Sid, Ballot>,
     repeat_ms: u64,
     repeat_at: Millis,
@@ -180,7 +180,8 @@ impl Election {
         }
     }
 
-    /// Injects a fault: the server joins a leader even if the leader's epoch is older than the server's own history.
+    /// Injects a fault: the server joins a leader even if the server's own log has transactions from a later epoch than
+    /// the leader's.
     #[cfg(feature = "faults")]
     pub(crate) const fn join_any_epoch(&mut self) {
         self.joins_any_epoch = true;
@@ -231,16 +232,16 @@ impl Election {
     /// Starts an election.
     pub(crate) fn look(&mut self, standing: Standing, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         self.state = PeerState::Looking;
-        // A server that prefers not to lead normally starts by voting for nobody. If the configuration has groups, the
-        // server votes for itself instead, because a vote for nobody would cause an exception on Java servers.
+        // To avoid becoming leader, a server can start with an empty vote, which names no candidate. With hierarchical
+        // quorums, an empty vote causes an exception on Java servers, so the server votes for itself as usual.
         let may_yield = !standing.is_observer && !self.members.committed().is_hierarchical();
         self.standing = Standing {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server that votes for nobody starts at round 0, so that it adopts the round of the other servers. In a
-        // higher round, it would ignore their proposals and never cast a real vote. Even a non-voter must avoid this,
-        // because it may be a voter in a proposed configuration that it has not seen yet.
+        // A server with no candidate starts at round 0, so that it adopts the other servers' round. If its round were
+        // higher than theirs, it would ignore their proposals and never vote for anyone. Non-voters start at round 0
+        // too, because a configuration that they have not seen yet may make them voters.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -264,9 +265,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // The last leader refused this server, possibly because this server has accepted a later epoch. That leader
-            // will keep refusing until it learns this server's epoch and last zxid. A vote for nobody carries neither,
-            // so send that leader a vote that names this server.
+            // Send the previous leader a vote for ourselves instead of an empty vote. That leader refused us, possibly
+            // because we have accepted a later epoch. It will keep refusing until it learns our epoch and last zxid,
+            // and an empty vote does not include them.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -531,8 +532,8 @@ impl Election {
     /// Returns whether a quorum agrees with `ballot`, and the leader named in it has itself reported that it is
     /// leading. The second condition keeps this server from joining a leader that has failed.
     ///
-    /// Only a quorum of the committed configuration is required, because an uncommitted configuration may have been
-    /// lost together with its leader. Joining on that quorum alone is safe, because the leader still needs a quorum of
+    /// Only the committed configuration is checked. A proposed configuration may have been lost when its leader failed,
+    /// so it might never reach a quorum. Ignoring it here is safe, because the leader itself still needs a quorum in
     /// every configuration.
     ///
     /// Source: `FastLeaderElection.checkLeader`.
@@ -567,8 +568,8 @@ impl Election {
 
     /// Counts the votes in this round. Returns the election result, if there is one yet.
     fn count(&mut self, now: Millis) -> Option<Decision> {
-        // A server that may have lost its data must not vote. Otherwise, it could elect itself whenever its own vote is
-        // a quorum.
+        // A server that may have lost its data must not vote. If it is the only voter needed for a quorum, it would
+        // otherwise elect itself.
         if self.standing.last_zxid == NO_HISTORY {
             return None;
         }

@@ -159,14 +159,14 @@ impl RecentHistory {
         self.entries.range(start..)
     }
 
-    /// Chooses how to synchronize a learner. `peer` is the learner's last zxid. `logged_after` limits truncation: only
-    /// transactions after that zxid are known to be in the learner's log. Returns [`SyncPlan::Older`] if the learner
-    /// needs transactions that are no longer in memory.
+    /// Chooses how to synchronize a learner whose last zxid is `peer`. Returns [`SyncPlan::Older`] if the learner needs
+    /// transactions that are no longer in memory. The learner's log is only known to contain transactions after
+    /// `logged_after`, so TRUNC must target one of those.
     #[must_use]
     pub(crate) fn plan(&self, peer: Zxid, logged_after: Option<Zxid>) -> SyncPlan {
         let last = self.last();
-        // A zxid that marks the start of an epoch is not a transaction, so a learner with such a last zxid has nothing
-        // to truncate.
+        // A zxid with counter 0 only marks the start of an epoch. If the learner is at that point, it has no
+        // transaction in that epoch to truncate.
         let names_no_txn = peer.counter() == 0;
         if peer == last {
             return SyncPlan::Diff { after: peer };
@@ -226,9 +226,8 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether this batch follows the zxid `last` without a gap. Normally, the log record just before the batch
-    /// must have that zxid. A zxid that marks the start of an epoch has no log record, so in that case any earlier
-    /// record is accepted.
+    /// Returns whether this batch starts right after the zxid `last` and has no gaps. If `last` only marks the start of
+    /// an epoch, it has no log record. The batch may then follow any older record.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -292,9 +291,9 @@ mod tests {
         history
     }
 
-    /// The expected plans are those of a Java leader in epoch 3 whose history runs from 0x200000001 to 0x200000011.
-    /// There is one difference: if truncation would cross an epoch boundary, Java sends TRUNC, but zebu sends a
-    /// snapshot.
+    /// Checks that zebu chooses the same synchronization method as a Java leader. The leader is in epoch 3, and its
+    /// history runs from 0x200000001 to 0x200000011. The one exception is a truncation across an epoch boundary: Java
+    /// sends TRUNC, but zebu sends a snapshot.
     #[test]
     fn the_plans_are_those_of_the_reference() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();
@@ -329,8 +328,8 @@ mod tests {
         }
     }
 
-    /// A learner's last zxid can be an epoch marker, with counter 0. No log record has such a zxid, so a marker that is
-    /// missing from the leader's history does not call for a truncation.
+    /// A learner's last zxid can mark the start of an epoch, such as 0x300000000. That zxid is not a transaction. So
+    /// the leader must not truncate the learner's log just because its own history lacks the zxid.
     #[test]
     fn a_learner_ends_with_the_beginning_of_an_epoch() {
         let older = SyncPlan::Older;

@@ -71,7 +71,7 @@ pub(super) fn is_of_servers(path: &str) -> bool {
     path.starts_with("/zookeeper/")
 }
 
-/// What one reply reveals about a node at a given zxid.
+/// A fact about a node, taken from one reply, and the zxid at which the fact was true.
 #[derive(Clone, Debug)]
 pub(super) struct Event {
     zxid: i64,
@@ -365,8 +365,9 @@ fn done(request: &Request, stat: Option<Stat>) -> Option<What> {
     })
 }
 
-/// Works out what a refusal with error `code` proves, and about which node. For example, a create refused with
-/// `NO_NODE` proves that the parent node was absent. Returns `None` if no state of the tree could explain the error.
+/// Derives a fact about a node from a request that failed with error `code`. Returns the node's path and the fact. For
+/// example, if creating `/a/b` failed with `NO_NODE`, then `/a` did not exist. Returns `None` if no state of the tree
+/// could explain the error.
 fn refusal(request: &Request, code: i32) -> Option<(&str, What)> {
     let path = request.path()?;
     Some(match (request, code) {
@@ -399,8 +400,8 @@ struct Life<'a, 'b> {
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The latest data version confirmed by a reply. Any higher version comes from an unanswered `setData` request,
-    /// which may have been executed at any time before the next confirmed version.
+    /// The latest data version that a reply has confirmed. Later versions come from `setData` requests that got no
+    /// reply, so the order of those requests is unknown.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -497,8 +498,9 @@ impl Life<'_, '_> {
                     self.wrong(event, &format!("version {asked} was asked for"));
                 }
             }
-            // No Stat is known for this `setData`, so check only that the node exists and has the version that the
-            // request required. The next read shows whether the write is consistent with the rest of the history.
+            // The checker does not have the Stat that this `setData` produced. It can only check that the node exists
+            // and has the version that the request asked for. The next read will show whether the write fits the rest
+            // of the history.
             None => {
                 self.appear(event, "set while it is not there");
                 self.meet(event, asked);
@@ -519,9 +521,9 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // The read must match the replayed state exactly, even if some writes got no reply. Each write stores unique
-        // data, so the data in this read identifies the write. An earlier pass (`resolve`) has already added that write
-        // to the replay.
+        // The read must match the replayed state exactly, even if it saw a write that got no reply. Such a write is
+        // already part of the replay: every write stores unique data, so `resolve` recognized the write by its data and
+        // added it.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -621,8 +623,8 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Checks that the node has this version (−1 matches any). A version lower than the last known one is accepted if
-    /// an unanswered delete and an unanswered create may have replaced the node in between.
+    /// Checks that the node has this version (−1 matches any). Versions normally only increase. A decrease is accepted
+    /// if the node may have been deleted and recreated by requests that got no reply.
     fn meet(&mut self, event: &Event, version: i32) {
         let over = self.state.as_ref().is_some_and(|state| state.version > version);
         if version != -1 && over {
@@ -631,9 +633,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain why the node's version went down to less than `below`. A delete and a create that both got no
-    /// reply may have replaced the node, which resets its version to 0. Returns whether such a pair of requests exists.
-    /// If so, marks both as used, so that they cannot explain anything else.
+    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. That takes a
+    /// delete and a create that both got no reply. If both exist, marks them as used and returns true. The new node
+    /// starts at version 0, and `below` is an exclusive upper bound on its version.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -646,9 +648,9 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Raises the node's expected version to `version`, or does nothing if `version` is −1. The increase must come from
-    /// `setData` requests that got no reply: going from 3 to 5 takes two of them. Each request counts only once.
-    /// Reports a violation if there are too few, or if the expected version is already higher.
+    /// Advances the replayed node to `version`, unless `version` is −1. Each step uses up one `setData` request that
+    /// got no reply. For example, going from version 3 to 5 uses up two. Reports a violation if there are not enough
+    /// such requests, or if the node is already past `version`.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;

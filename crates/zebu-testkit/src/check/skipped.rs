@@ -12,8 +12,8 @@ use super::{History, Property};
 use crate::client::{Mode, Stat};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// The writes that increment one of a node's counters: either its data version, or the number of children ever created
-/// under it.
+/// Tracks the writes that increment one counter of a node. The counter is either the node's data version or the number
+/// of children ever created under the node.
 #[derive(Default)]
 struct Count {
     /// Zxids of the writes that were executed.
@@ -24,8 +24,8 @@ struct Count {
 }
 
 impl Count {
-    /// Returns how many of these writes are known to have been executed by `zxid`. The node's data version, or its
-    /// count of created children, must be at least this high.
+    /// Counts the writes that are known to have been executed at or before `zxid`. At that point, the node's counter
+    /// must be at least this high.
     fn until(&self, zxid: i64) -> i64 {
         let is_past = |other: &&i64| **other <= zxid;
         let count = self.done.iter().filter(is_past).count() + self.due.iter().filter(is_past).count();
@@ -41,8 +41,8 @@ pub(super) fn check(history: &mut History<'_>) {
     let lasting = Lasting::new(history);
     let mut sets: BTreeMap<&str, Count> = BTreeMap::new();
     let mut creates: BTreeMap<&str, Count> = BTreeMap::new();
-    // For each connection, the zxid of the next executed write after the current record. The loop visits the records in
-    // reverse order.
+    // The loop walks backwards through the history. For each connection, this map holds the zxid of the earliest
+    // executed write found so far.
     let mut next: BTreeMap<(u32, u32), i64> = BTreeMap::new();
     for (index, record) in records.iter().enumerate().rev() {
         let connection = (record.client, record.connection);

@@ -15,8 +15,8 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result};
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// Environment variable that [`command`] sets for the processes it starts. It is needed because a process cannot ask
-/// the kernel whether it was started this way.
+/// Environment variable that marks a process as running in the namespaces created by [`command`]. The process cannot
+/// find this out from the kernel.
 const MARK: &str = "ZEBU_XTASK_ISOLATED";
 
 /// Returns whether [`command`] started this process.

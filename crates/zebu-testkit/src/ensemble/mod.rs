@@ -44,9 +44,8 @@ pub struct Setup {
     pub lines_of: BTreeMap<usize, Vec<String>>,
     /// Indexes of the observers.
     pub observers: BTreeSet<usize>,
-    /// Number of initial members, for tests that reconfigure the ensemble. If set, each member maintains its own list
-    /// of servers. A member that joins later starts with a list of the initial members plus itself. If `None`, all
-    /// members use the same fixed list.
+    /// Enables dynamic reconfiguration, starting with this many members. Each server's `zoo.cfg` then lists only those
+    /// initial members and the server itself. With `None`, membership is fixed and every `zoo.cfg` lists all servers.
     pub founders: Option<usize>,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
     pub java: JavaOptions,

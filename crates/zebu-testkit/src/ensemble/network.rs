@@ -35,8 +35,7 @@ pub struct Cut {
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients, treated as one receiver. Use this to drop one host's replies to its clients. The clients cannot be
-    /// the sender of a `Cut`.
+    /// All clients together. Valid only as the receiver (`Cut::to`), where it drops a host's replies to its clients.
     Clients,
 }
 

@@ -118,7 +118,7 @@ impl Shared {
     }
 }
 
-/// A client with its session, records and watches.
+/// A test client. It manages its own session and watches, and records its requests and their outcomes.
 #[derive(Debug)]
 pub struct Client {
     id: u32,

@@ -376,8 +376,8 @@ fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Res
     }
 }
 
-/// Returns whether a TTL or container node has no children, so that the servers should delete it. A container counts
-/// only if it has had a child at some point.
+/// Returns whether the servers are expected to delete this TTL or container node. The node must have no children. A
+/// container must also have had at least one child in the past.
 fn check_deserted(reader: &mut Client, path: &str, is_container: bool) -> Result<bool> {
     let outcomes = ask(reader, &[Request::Children(path.to_owned())])?;
     Ok(outcomes.iter().any(|outcome| match outcome {

@@ -155,7 +155,8 @@ impl Worker {
         }
     }
 
-    /// Returns a random request that can be sent without waiting for outstanding replies.
+    /// Returns a random request. It does not depend on any outstanding reply, so several of these requests can be
+    /// pipelined.
     fn request(&mut self) -> Request {
         match self.client.random.below(80) {
             0..13 => self.set(&REGISTERS, false),

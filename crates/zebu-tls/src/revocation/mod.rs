@@ -110,8 +110,8 @@ impl List {
         };
         let mut issuers = authorities.iter().filter(has_name).peekable();
         if issuers.peek().is_some() {
-            // `Signed` represents a signed OCSP response. A revocation list has the same outer structure, so the type
-            // can parse that too.
+            // Parse the revocation list with `Signed`, the type for signed OCSP responses. Both formats have the same
+            // outer structure.
             let signed = Signed::from_der(der).map_err(|_| "it is not a revocation list")?;
             let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
             if !signed.has_accepted_algorithm(&algorithms) {

@@ -49,8 +49,8 @@ pub(crate) struct Responders {
 
 #[derive(Debug, Default)]
 struct Statuses {
-    /// The most recently used cache entries, up to half of [`CERTIFICATES_MAX`]. When this map is full, its entries
-    /// move to `earlier`, and the previous contents of `earlier` are evicted.
+    /// The newer of the cache's two generations. Each generation holds at most half of [`CERTIFICATES_MAX`] entries.
+    /// When this one fills up, it replaces the older generation, `earlier`, and a new one is started.
     recent: HashMap<Question, Arc<Known>>,
     earlier: HashMap<Question, Arc<Known>>,
 }

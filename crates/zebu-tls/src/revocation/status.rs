@@ -14,7 +14,7 @@ use super::rsa_sha1::RSA_SHA_1;
 /// Maximum tolerated clock skew between this machine and a responder. Source: `MAX_CLOCK_SKEW` in the JDK's
 /// `OCSPResponse`.
 const CLOCK_DIFFERENCE_MAX: Duration = Duration::from_secs(15 * 60);
-/// Maximum number of certificates embedded in a response to try when verifying its signature.
+/// An OCSP response can include certificates for verifying its signature. At most this many of them are tried.
 const SIGNERS_MAX: usize = 8;
 /// `AlgorithmIdentifier` of SHA-1. All responders accept requests that identify an issuer by SHA-1 hashes.
 const SHA_1: &[u8] = &[0x30, 9, 6, 5, 0x2b, 0x0e, 3, 2, 0x1a, 5, 0];
@@ -272,8 +272,8 @@ impl Signed {
         self.verifiers(algorithms).next().is_some()
     }
 
-    /// Returns the verifiers that support the algorithm of this signature. There can be several, because `algorithms`
-    /// may contain a separate verifier for each type of key.
+    /// Returns all verifiers for this signature's algorithm. One algorithm can have several verifiers, one per key
+    /// type. For example, ECDSA with SHA-256 has one verifier per elliptic curve.
     fn verifiers(
         &self,
         algorithms: &WebPkiSupportedAlgorithms,

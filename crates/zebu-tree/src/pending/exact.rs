@@ -15,7 +15,7 @@ impl Pending {
     /// are written exactly as given, except that a create always increases the parent's `cversion`.
     ///
     /// Skips changes that are no longer possible, for example because a node has since expired. If none remain, returns
-    /// `None` without using the zxid.
+    /// `None`, and `context.zxid` stays free for the next transaction.
     ///
     /// # Panics
     /// - If an ACL change is combined with other changes. Java servers do not accept ACL changes inside a multi.
@@ -44,8 +44,8 @@ impl Pending {
     }
 
     /// Records `change` as pending and returns it. Returns `None` if the change cannot be made, for example because the
-    /// node to create already exists. A create must increase the parent's `cversion`, so a value that is too low is
-    /// raised.
+    /// node to create already exists. For a create, raises `parent_cversion` if necessary, so that it exceeds the
+    /// parent's current `cversion`.
     fn change_exactly(&mut self, tree: &Tree, context: &RequestContext<'_>, mut change: Txn) -> Option<Txn> {
         let zxid = context.zxid;
         match &mut change {

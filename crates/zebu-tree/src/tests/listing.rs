@@ -80,8 +80,8 @@ impl Write for Measured {
     }
 }
 
-/// A reply that shares a node's data with the tree is not charged for that memory. An encoded child list is a separate
-/// copy, so each reply must be charged for it, even if several replies share the copy.
+/// An encoded child list counts towards the memory use of every reply that contains it, even if the replies share one
+/// copy. Node data does not count, because the tree keeps that data in memory anyway.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

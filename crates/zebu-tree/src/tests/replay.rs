@@ -274,7 +274,8 @@ fn node_whose_acl_is_missing_from_the_snapshot_is_closed_until_the_log_sets_the_
     }
 }
 
-/// An ephemeral node can have children if it was created as a different node type under different server settings.
+/// Ephemeral nodes normally have no children. However, server settings determine how a node's type is decoded. After a
+/// change of settings, a node that already has children can be treated as ephemeral.
 #[test]
 fn closing_a_session_deletes_everything_below_its_nodes_on_all_servers() {
     for close_session_txn in [true, false] {

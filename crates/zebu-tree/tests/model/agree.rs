@@ -23,7 +23,7 @@ impl Changes for Events {
     }
 }
 
-/// A leader's tree, paired with the reference implementation (its twin).
+/// A leader's tree and the reference implementation (`Twin`) that it is compared with.
 pub(crate) struct Pair {
     pub(crate) tree: Tree,
     pending: Pending,

@@ -55,8 +55,8 @@ impl Dump {
         }
     }
 
-    /// Clears the data of all `zookeeper_stats` nodes, and the total data size, which includes them. Both are
-    /// recalculated when a tree is loaded.
+    /// Clears the values that are recalculated when a tree is loaded. These are the quota usage in the
+    /// `zookeeper_stats` nodes and the tree's total data size.
     pub(crate) fn without_usage(mut self) -> Self {
         for (path, node) in &mut self.nodes {
             if path.starts_with("/zookeeper/quota") && path.ends_with("/zookeeper_stats") {

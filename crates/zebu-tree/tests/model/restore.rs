@@ -328,8 +328,8 @@ fn ttl_nodes_are_restored_by_a_server_that_does_not_know_them() {
     assert_eq!(server.tree.hidden_ttl_nodes(), 2);
     assert!(server.tree.node("/ttl/child").is_some());
     assert!(server.tree.node("/ephemeral").is_none());
-    // A second restore must find nothing to change. The first restore re-encoded the owner fields of the two TTL nodes,
-    // but their TTLs are the same.
+    // A second restore must find nothing to change. A node's TTL is encoded in its `ephemeralOwner` field. The server
+    // encodes both TTLs differently from the snapshot, but that must not count as a difference.
     assert!(server.restore(wanted(), &mut Random::new(1)).is_empty());
 }
 

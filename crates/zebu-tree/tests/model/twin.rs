@@ -25,7 +25,8 @@ impl Twin {
         }
     }
 
-    /// Returns the transaction for a request. Also applies it to `decided`, so that later requests see its effect.
+    /// Returns the transaction for a request. Later requests see the transaction's effect immediately, even before it
+    /// is committed.
     pub(crate) fn prepare(&mut self, context: &RequestContext<'_>, request: &Request<'_>) -> Txn {
         let prepared = match request {
             Request::Create(create) => {

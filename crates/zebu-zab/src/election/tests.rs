@@ -171,9 +171,9 @@ fn a_voter_of_an_uncommitted_change_can_be_elected() {
     assert!(out.iter().any(|outgoing| outgoing.to == Sid(4)), "it is told");
 }
 
-/// One server still remembers a configuration change that was lost when the leader proposing it failed. The other
-/// servers continue without the change. In Java ZooKeeper, that server would still require a quorum of the lost
-/// configuration, so it would never rejoin.
+/// A leader proposed a new configuration and then failed. Only server 1 knows about the proposal, and the others have
+/// elected a leader without it. Server 1 must be able to join that leader. In Java ZooKeeper it never would, because it
+/// would keep waiting for a quorum of the proposed configuration.
 #[test]
 fn a_change_unknown_to_others_does_not_keep_a_server_from_the_leader() {
     let mut next = QuorumConfig::default();
@@ -361,7 +361,7 @@ fn server_that_yields_votes_for_any_other_server_with_its_history() {
     assert_eq!(proposed_after(vote(1, 50)), Sid(1));
     assert_eq!(proposed_after(vote(1, 49)), Sid(3));
 
-    // If no other server proposes itself, server 3 does so after a while.
+    // If no other candidate appears, server 3 eventually proposes itself as leader.
     let (mut election, mut out) = (begin(), Vec::new());
     while out
         .iter()

@@ -219,8 +219,8 @@ struct World {
     states: Vec<State>,
     /// For each simulated server, the index in `states` of the state that it has reached.
     applied: [usize; SERVERS],
-    /// Normal loss rate: a value of 40 drops about one reply in 40. During a burst of losses, half of all replies are
-    /// dropped instead. The next field, `storm`, counts the steps left in the current burst.
+    /// Controls how often replies are dropped: 40 means about one reply in 40. Ignored during a burst of losses, when
+    /// half of all replies are dropped.
     lost: u64,
     storm: u32,
 }
@@ -550,7 +550,8 @@ pub(super) fn good(seed: u64, steps: u32) -> Vec<Record> {
     lossy(seed, steps, 40)
 }
 
-/// Like [`good`], but loses one out of every `lost` replies on average.
+/// Like [`good`], but the caller chooses how often replies are dropped. For example, `lost = 10` drops about one reply
+/// in ten.
 pub(super) fn lossy(seed: u64, steps: u32, lost: u64) -> Vec<Record> {
     let mut world = World::new(seed, lost);
     let mut clients: Vec<Client> = (0..=CLIENTS).map(|id| Client::new(id, &mut world)).collect();
