@@ -347,9 +347,9 @@ impl<O: Outside> Member<O> {
             // This reply is for an earlier connection. The client has since reconnected, and a second REVALIDATE
             // request is pending. Keep the client waiting until that one is answered.
             //
-            // Admitting the client now would be unsafe. Its writes could reach the leader before the newer request
-            // does. If the client had moved to another server by then, the leader would accept those stale writes as
-            // new.
+            // Otherwise the client could send a write and move to another server while the second request is still in
+            // transit. On receiving that request, the leader would assign the session back to this server. It would
+            // then execute the stale write after the client's newer writes.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()

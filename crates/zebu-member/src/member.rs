@@ -637,6 +637,9 @@ impl<O: Outside> Member<O> {
 
     /// Decides when a learner that is shutting down starts to ignore the leader. That happens once its own clients have
     /// their replies, or when the deadline passes.
+    ///
+    /// Shutdown waits until every received transaction is logged. That wait might never end if the learner kept
+    /// receiving writes from other servers' clients.
     fn leave_leader(&mut self, now: Millis) {
         // Keep listening to the leader if clients have been active since the last `Member::turn`. Requests arrive in
         // batches, so more may be queued, and they may need a reply from the leader.

@@ -80,8 +80,8 @@ impl<O: Outside> Member<O> {
                 // it rejects. Forward a malformed multi in its place. Both zebu and Java leaders answer that with an
                 // error transaction.
                 //
-                // A request is unacceptable if its session has moved to another server, or if clients are not allowed
-                // to send it. Java observers do forward such requests.
+                // A request is rejected if its session has moved to another server, or if clients are not allowed to
+                // send it. Java observers do forward such requests.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

@@ -125,9 +125,11 @@ impl<O: Outside> Member<O> {
 
     /// Starts serving read-only clients once the server has been without a leader long enough.
     ///
-    /// Read-only clients see the history this server had when it entered the election, whose last transactions may be
-    /// uncommitted. They cannot change anything. (Java ZooKeeper creates transactions for their sessions, assigns them
-    /// zxids without logging them, and later offers them to learners: ZOOKEEPER-3526.)
+    /// These clients see the data that this server had when it entered the election. That data may include uncommitted
+    /// transactions.
+    ///
+    /// Read-only clients cannot change anything. Java ZooKeeper, however, creates transactions for their sessions. It
+    /// assigns zxids to those transactions without logging them, and later offers them to learners (ZOOKEEPER-3526).
     ///
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
     pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {

@@ -35,7 +35,7 @@ const ASKED_MAX: usize = 64;
 
 /// Show an ensemble's leader, and check that every server is running, is up to date and has the same data.
 ///
-/// Queries the named servers and all others in their list of servers. They may be zebu or Java servers.
+/// Queries the servers you name, then the other members of their ensemble. Works with both zebu and Java servers.
 #[derive(Args)]
 #[command(after_help = "Examples:
   zebu status                                   the ensemble of the server on this machine

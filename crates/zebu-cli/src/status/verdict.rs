@@ -74,6 +74,9 @@ pub(crate) struct Known {
 }
 
 /// Returns the client addresses at which to query the ensemble's members.
+///
+/// The membership list omits TLS-only ports, and may lack other client ports too. If a member's port is missing or
+/// `only_tls` is set, this function guesses `known.port`. Ensembles usually use the same port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,

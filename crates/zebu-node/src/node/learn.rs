@@ -239,10 +239,10 @@ impl<C: Connection> Learning<C> {
 
     /// Returns the local client that is waiting for `record`, a transaction from the leader.
     ///
-    /// Some clients restart their xids on each connection. A write from an old connection must therefore not be
-    /// mistaken for a request on the new one. If the old connection was to this server, its unfinished writes are on
-    /// record and are skipped. If it was to another server, its writes arrive before the leader answers REVALIDATE. So
-    /// transactions from before that answer are skipped too.
+    /// Some clients restart their xids on each connection, so a write from an old connection could be mistaken for a
+    /// new request. Two checks prevent this. Writes from an old connection to this server are listed in `left_behind`,
+    /// and are never matched. Writes sent through another server arrive before the leader's reply to REVALIDATE, so
+    /// only transactions that arrive after that reply are matched.
     ///
     /// One case is not covered: the client's previous server may forward a request after the leader has answered
     /// REVALIDATE. The leader refuses that request with an error transaction. If a request on the new connection has

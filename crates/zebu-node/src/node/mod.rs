@@ -5,7 +5,8 @@
 //! forwards writes to the leader and receives the resulting transactions as proposals (`learn`). Committed transactions
 //! are applied the same way in all roles (`commit`).
 //!
-//! When a role ends, its state and the clients are discarded. Only the transactions in flight are kept.
+//! When a role ends, the node closes all client connections and drops the role's state. In-flight transactions are
+//! kept.
 
 use alloc::vec::Vec;
 
