@@ -19,16 +19,15 @@ pub struct Rope {
     chunk_bytes: usize,
     /// Bytes in the shared chunks.
     shared_bytes: usize,
-    /// Number of chunks removed from the front of `chunks` so far. A chunk's index plus this number gives an absolute
-    /// position, which stays the same as earlier chunks are removed.
+    /// Number of chunks removed from the front of `chunks` so far. Adding this number to a chunk's index gives a
+    /// position that does not change when earlier chunks are removed.
     taken: usize,
 }
 
 /// A position in a [`Rope`].
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
-    /// Total number of chunks that had been added to the `Rope` buffer at this position. This includes chunks that have
-    /// been removed from the front.
+    /// Number of chunks before this position, including those already removed from the front of the `Rope`.
     chunks: usize,
     /// Length of `Rope::tail`, the buffer that new output is appended to, when this position was saved.
     tail: usize,
@@ -40,8 +39,8 @@ pub enum Chunk {
     Owned(Vec<u8>),
     /// A node's data.
     Shared(Value),
-    /// Reference-counted bytes that do not belong to the tree, such as a piece of a long list of children. They use
-    /// memory in addition to the tree, so `Rope::copied` includes them, even if several replies share them.
+    /// Reference-counted bytes that are not stored in the tree, such as a piece of a long list of children. These bytes
+    /// take up extra memory, so `Rope::copied` counts them as output memory, even if several replies share them.
     Counted(Value),
 }
 
@@ -106,8 +105,8 @@ impl Rope {
             end_frame(&mut self.tail, start);
             return;
         }
-        // The payload contains a shared value, so the bytes written before that value were moved from `tail` into a
-        // chunk. The frame's length field is now in that chunk.
+        // The frame's length prefix is no longer in `tail`. The payload added a large value by reference, which turned
+        // the contents of `tail` into a chunk. Fill in the length in that chunk.
         let len = i32::try_from(self.len() - len_before - 4).unwrap_or(i32::MAX);
         if let Some(Chunk::Owned(bytes)) = self.chunks.get_mut(chunk - self.taken) {
             bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
@@ -165,7 +164,7 @@ impl Rope {
         self.len() - self.shared_bytes
     }
 
-    /// Returns the node data that this output references instead of copying.
+    /// Returns the znode values that were added to this output by reference.
     pub fn shared(&self) -> impl Iterator<Item = &Value> {
         self.chunks.iter().filter_map(|chunk| match chunk {
             Chunk::Shared(value) => Some(value),
@@ -188,8 +187,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Turn the removed chunk back into `tail`. Only the last iteration matters: its chunk starts with the bytes
-            // that `tail` held when the mark was taken.
+            // Restore the `tail` buffer to what it was at the mark. Its bytes have since become the start of the first
+            // chunk after the mark. The loop removes that chunk last, so that chunk ends up in `tail`.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

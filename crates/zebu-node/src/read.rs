@@ -39,7 +39,7 @@ pub struct Reader<'a, C> {
     pub conn: &'a C,
     /// The client's session, for requests that list the session's ephemeral nodes.
     pub session: SessionId,
-    /// The client's identities at the time of the request.
+    /// The client's authenticated identities at the time of the request, for ACL checks.
     pub ids: &'a [Id],
 }
 
@@ -74,7 +74,7 @@ pub struct WatchesResumed {
     /// Number of watch events that the client missed while it was disconnected. They are written to the output before
     /// the reply.
     pub events: usize,
-    /// Total length of the missed events in bytes, including their frames' length prefixes.
+    /// Number of bytes written to the output for the watch events that the client missed, including length prefixes.
     pub event_bytes: usize,
 }
 
@@ -183,10 +183,10 @@ impl Replica {
         After::Open
     }
 
-    /// Returns roughly how many bytes the list of children or the ACL would take up in the reply to a read, or 0 if the
-    /// reply has no such list. Returns `None` if that exceeds `bytes_max`, or if the node has too many children to read
-    /// in one call. Only these lists matter, because all other parts of a reply are either short or shared with the
-    /// tree instead of copied.
+    /// Estimates the size in bytes of the child list or ACL that a read request would return. Returns 0 if the reply
+    /// has neither. Returns `None` if the size exceeds `bytes_max`, or if the znode has too many children to read in
+    /// one call. The rest of a reply needs little memory: its fields are short, and large znode data is shared with the
+    /// tree.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
         let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {
@@ -498,8 +498,8 @@ impl Replica {
         out: &mut Rope,
     ) -> WatchesResumed {
         let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::SetWatches | OpCode::SetWatches2));
-        // An invalid request must not register any watches, so validate the whole request before handling its first
-        // batch of paths.
+        // The watches in a request are registered in batches, one batch per call. An invalid request must not register
+        // any of them, so validate the whole request on the first call.
         let is_first = *position == LostWatchesPosition::default();
         let is_valid = |op: OpCode| {
             LostWatches::from(op, body, *position)

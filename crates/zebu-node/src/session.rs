@@ -227,9 +227,9 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the server kept serving clients during a delay of `ms` milliseconds in the expiry checks. Normally,
-    /// a long gap between calls to [`SessionTracker::next_expired`] means that the whole process was paused, so every
-    /// session gets extra time. A delay recorded here gives sessions no extra time.
+    /// Records that the expiry checks were delayed by `ms` milliseconds, but that clients were still being served.
+    /// Sessions get no extra time for such a delay. Without this call, a long gap between calls to
+    /// [`SessionTracker::next_expired`] is treated as a pause of the whole process, and every session gets extra time.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }

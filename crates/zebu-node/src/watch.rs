@@ -195,7 +195,7 @@ pub struct Fired {
     pub events: u64,
     /// Total number of watches fired by all events of this kind.
     pub watches: u64,
-    /// The fewest watches that any one event has fired so far.
+    /// Smallest number of watches fired by a single event.
     pub min: u64,
     /// Largest number of watches fired by a single event.
     pub max: u64,
@@ -214,8 +214,8 @@ impl Fired {
     }
 }
 
-/// Garbage collected by [`WatchTable::sweep`], which removes the watches of closed connections. Freeing memory can be
-/// slow, so a sweep moves its garbage here. The caller frees the garbage after unlocking the watch table.
+/// Holds memory that is waiting to be freed. [`WatchTable::sweep`] fills this buffer as it removes the watches of
+/// closed connections. Freeing memory can be slow, so the caller does that after unlocking the watch table.
 pub struct Swept<C> {
     /// Maximum number of watches removed per call to [`WatchTable::sweep`].
     count: usize,
@@ -241,8 +241,8 @@ impl<C> Removed<C> {
 }
 
 impl<C> Swept<C> {
-    /// Creates an empty garbage buffer to pass to [`WatchTable::sweep`]. `count` is the maximum number of watches to
-    /// remove per call.
+    /// Creates an empty buffer in which [`WatchTable::sweep`] can put memory to be freed later. Each sweep removes at
+    /// most `count` watches.
     #[must_use]
     pub fn new(count: usize) -> Self {
         let mut swept = Self {
@@ -431,8 +431,8 @@ impl<C: Connection> WatchTable<C> {
         self.paths.remove(watch.path)
     }
 
-    /// Updates the watch and path counters when a watch is added or removed. To add a watch, call this first, with
-    /// `is_new` set to `true`. To remove a watch, call this afterwards, with `is_new` set to `false`.
+    /// Updates the watch and path counters for one added or removed watch. Call this before inserting a watch into the
+    /// table (`is_new` is `true`), or after removing one (`is_new` is `false`).
     fn count(&mut self, path: u32, conn: u32, list: List, is_new: bool) {
         let add = |number: &mut usize, one: usize| match is_new {
             true => *number += one,
@@ -444,8 +444,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // The watch being counted is not in the table right now: it is about to be added, or has just been removed.
-        // These lookups therefore find only other watches on the same path.
+        // These lookups find only other watches on the same path. The watch that is being added or removed is not in
+        // the table during this call.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);
@@ -552,8 +552,8 @@ impl<C: Connection> WatchTable<C> {
         has_more
     }
 
-    /// Removes up to `count` watches of closed connections, and returns whether there is more to remove. When a path or
-    /// a closed connection has no watches left, its record is moved to `removed`.
+    /// Cleans up after closed connections by removing at most `count` of their watches. Returns `true` if work remains.
+    /// Paths and closed connections that have no watches left are moved to `removed`, to be freed later.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
         // Clean up the most recently closed connection first. A connection with few watches is then removed right away,
         // even if an earlier connection still has a large backlog of watches to remove.

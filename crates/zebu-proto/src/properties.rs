@@ -58,8 +58,8 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
             let Some((number, next)) = lines.next() else { break };
             last_line = number;
             let next = next.trim_start_matches(BLANKS);
-            // A continuation line is normally never a comment. The exception is when nothing precedes it but lone
-            // backslashes.
+            // On a continuation line, a leading `#` or `!` is ordinary text. It starts a comment only if the logical
+            // line is still empty, which happens when each previous line held just a backslash.
             if !(logical.is_empty() && is_comment(next)) {
                 logical.push_str(next);
             }

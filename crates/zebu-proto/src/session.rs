@@ -46,10 +46,10 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 /// The top byte of the session ids that a server issues. As in Java ZooKeeper, this is the low byte of the server id,
 /// with the exceptions below.
 ///
-/// An ephemeral node stores its session id in the same field that marks containers and TTL nodes. A session id with a
-/// top byte of 255 would look like a TTL, and with `emulate353TTLNodes`, so would any id with a top byte of 128 or
-/// more. The session's ephemeral nodes would then outlive it, and Java ZooKeeper could not load some of them at all.
-/// This function therefore clears the top bit in these cases.
+/// The top bit is cleared if the byte would be 255, or if `emulate353TTLNodes` is set. This keeps session ids from
+/// looking like TTLs, since a znode's `ephemeralOwner` field can hold either. A top byte of 255 marks a TTL there. With
+/// `emulate353TTLNodes`, so does any top byte of 128 or more. Ephemeral nodes with such an owner would outlive their
+/// session, and Java ZooKeeper could not load some of them at all.
 ///
 /// As a result, two servers whose ids differ by 128 can share a top byte. Their session ids then differ only in the
 /// timestamp and the counter, like those issued by one server before and after a restart.
@@ -108,7 +108,8 @@ mod tests {
         assert_eq!(id.0.cast_unsigned() >> 56, 200);
     }
 
-    /// If a session id looked like a TTL, servers would not delete the session's ephemeral nodes when it ended.
+    /// The `ephemeralOwner` field holds either a session id or a TTL. If a session id were mistaken for a TTL, the
+    /// session's ephemeral nodes would not be deleted when the session ends.
     #[test]
     fn a_session_id_is_never_mistaken_for_another_kind_of_owner() {
         for extended_types in [false, true] {

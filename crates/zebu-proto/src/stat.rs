@@ -29,7 +29,8 @@ pub struct Stat {
     pub data_length: i32,
     /// Number of direct children.
     pub num_children: i32,
-    /// Transaction that last created or deleted a child, or that created the node.
+    /// The zxid of the last transaction that created or deleted a child. Initially, this is the zxid that created the
+    /// node.
     pub pzxid: Zxid,
 }
 

@@ -91,7 +91,7 @@ impl<'a> ValueRef<'a> {
         self.as_bytes().is_empty()
     }
 
-    /// Returns a [`Value`]. Copies the bytes, unless they already belong to a [`Value`].
+    /// Converts this reference into an owned [`Value`]. The `Bytes` variant is copied, but the `Shared` variant is not.
     #[must_use]
     pub fn to_value(self) -> Value {
         match self {

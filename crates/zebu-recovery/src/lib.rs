@@ -104,10 +104,10 @@ impl TreeSink {
     /// Verifies the tree against the digest stored in the snapshot. The digest describes the tree at a particular zxid,
     /// so this does nothing until log replay has reached that zxid.
     ///
-    /// A mismatch is not an error yet, because a Java snapshot can be slightly ahead of its own digest. Java ZooKeeper
-    /// reads the digest after writing all znodes, when the next transaction may be half applied. If the log contains
-    /// that transaction, its digest is checked instead. Otherwise, the snapshot comes from a Java follower that applied
-    /// the transaction before writing it to disk.
+    /// A mismatch is not an error yet. Java ZooKeeper keeps applying transactions while it writes a snapshot, and reads
+    /// the digest last. The snapshot can therefore contain part of the next transaction, which the digest does not
+    /// cover. Replay checks that transaction's digest instead. The log may also end before that transaction, because a
+    /// Java follower can apply a transaction before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -203,10 +203,10 @@ impl RecoverySink for TreeSink {
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
-            // In two cases, nothing was applied while the snapshot was being written, so the tree is exactly the state
-            // at `zxid`. If the digest is older than `zxid`, a new leader wrote the snapshot and named the file after
-            // the first zxid of its epoch. If `zxid` is 0, this is the first snapshot of a new database. Source:
-            // `DataTree.deserializeZxidDigest`.
+            // The tree is exactly the state at `zxid`, because no transactions were applied while this snapshot was
+            // being written. There are two such kinds of snapshot. One is written by a new leader, which names the file
+            // after the first zxid of its epoch, so the digest's zxid is lower. The other is the first snapshot of a
+            // new database, where `zxid` is 0. Source: `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }
@@ -270,8 +270,9 @@ mod tests {
         writer.finish(sections).unwrap();
     }
 
-    /// A data directory with a log of transactions 1 to 3, and a snapshot that a Java server took at transaction 2. The
-    /// snapshot already contains changes from transaction 3, but stores the digest for transaction 2.
+    /// A data directory that simulates a race in Java ZooKeeper: transaction 3 was being applied while a snapshot was
+    /// written. The snapshot therefore contains changes from transaction 3, but stores the digest for transaction 2.
+    /// The log contains transactions 1 to 3.
     struct Racing {
         store: Store,
         records: Vec<TxnRecord>,
@@ -389,9 +390,8 @@ mod tests {
         replayed("/a", lost, digest)
     }
 
-    /// Writes a snapshot and a log, and recovers from them. The test creates one znode in the snapshot, at `path`. The
-    /// digests in the log are computed for a znode at `/a`, so pass any other path to cause digest mismatches. See
-    /// [`replayed_without`] for `lost` and `digest`.
+    /// Like [`replayed_without`], but lets the caller choose the `path` of the znode that is created in the snapshot.
+    /// The digests in the log assume that this znode is `/a`, so any other path causes digest mismatches.
     fn replayed(path: &str, lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();
         let mut tree = Tree::new(Settings::default());

@@ -150,7 +150,8 @@ pub(crate) fn verify(expected: &Expected, token: &[u8]) -> Result<(), SaslError>
     }
 }
 
-/// The unencrypted fields from which client and server each compute the hash that proves knowledge of the password.
+/// Inputs to the hash that proves knowledge of the password. These fields are sent in the clear, and both the client
+/// and the server use them.
 struct Proof<'a> {
     nonce: &'a [u8],
     cnonce: &'a [u8],

@@ -141,8 +141,8 @@ pub(crate) struct Offer {
     /// Whether the client asked to log in as one user but act as another. In SASL terms, its authorization id differs
     /// from its user name.
     is_other_user: bool,
-    /// The text that the client's final message must start with: the header of the client's first message, followed by
-    /// the client's and the server's nonces.
+    /// The required prefix of the client's final message: `c=<header>,r=<client nonce><server nonce>`. The header comes
+    /// from the client's first message and is Base64-encoded.
     expected: String,
     /// The client's first message without its header, followed by the server's reply to it. The client and the server
     /// both sign these messages to prove that they know the password.

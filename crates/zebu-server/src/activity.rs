@@ -197,8 +197,7 @@ pub(crate) fn all() -> Option<Vec<Busy>> {
     Some(all)
 }
 
-/// Finds the thread that has been busy with `activity` the longest, and returns that time in milliseconds. Only threads
-/// that are still busy with it count.
+/// Returns how long the oldest ongoing instance of `activity` has been running on any thread, in milliseconds.
 pub(crate) fn longest_ms(activity: Activity) -> Option<u64> {
     let busy = all()?.into_iter().filter(|busy| busy.activity == activity.text());
     busy.filter_map(|busy| busy.for_ms).max()

@@ -14,8 +14,8 @@ use crate::config::Limits;
 /// transaction log files, a snapshot, the data and log directories, and the small files in those directories. In
 /// addition, each four-letter command may have one file open at a time.
 const DESCRIPTORS_OF_FILES: u64 = 16;
-/// Size of each of two file descriptor reserves: one for connections from other servers, and one for HTTP connections.
-/// [`User`] lists the kinds of connection in order of priority.
+/// Number of file descriptors reserved for connections from other servers. The same number is also reserved for HTTP
+/// connections. See [`User`] for which connections take priority.
 const DESCRIPTORS_OF_CONNECTIONS: u64 = 16;
 
 /// Number of connections from each client address, for `maxClientCnxns`.
@@ -109,9 +109,9 @@ pub(crate) enum User {
 
 /// Reserves some file descriptors for files, so that connections cannot use them.
 pub(crate) struct Descriptors {
-    /// A connection is accepted only if its file descriptor is below this number. Higher descriptors are reserved for
-    /// more important kinds of connection and for files. Files need a reserve because the server has to stop if it
-    /// cannot open its next transaction log file.
+    /// A connection is accepted only if its file descriptor number is below this limit. That leaves some descriptors
+    /// free for higher-priority connections and for files. Without a free descriptor, the server could not open its
+    /// next transaction log file and would have to stop.
     max: u64,
 }
 
@@ -137,8 +137,8 @@ impl Descriptors {
         Self { max: limit - reserved }
     }
 
-    /// Returns whether the socket uses a file descriptor that is reserved. The kernel always assigns the
-    /// lowest free descriptor, so a high number means that many descriptors are in use.
+    /// Returns whether too few file descriptors are left to accept this socket. The kernel always assigns the lowest
+    /// free descriptor, so the socket's descriptor number shows that at least that many are in use.
     pub(crate) fn are_short(&self, socket: &impl AsRawFd) -> bool {
         u64::try_from(socket.as_raw_fd()).is_ok_and(|number| number >= self.max)
     }

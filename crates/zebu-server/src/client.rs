@@ -29,8 +29,8 @@ use crate::{handshake, words};
 /// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
 /// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Lower limit for the size of a socket read buffer, in bytes. It is large enough for a small TLS record. The server
-/// reads as little as this at a time when buffered requests use a lot of memory.
+/// Minimum size of a socket read buffer, in bytes. When buffered requests use a lot of memory, the server makes its
+/// reads smaller, down to this size. A small TLS record still fits.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
@@ -80,7 +80,7 @@ struct Incoming {
 /// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
 /// [`crate::limits::FrameRoom`].
 enum Room {
-    /// Reading is paused until other frames release memory.
+    /// Reading is paused until enough memory is available for this frame.
     Awaited(Reserving),
     /// Memory is reserved, so the whole frame can be received.
     Reserved(Reserved),
@@ -287,8 +287,9 @@ impl Client {
                 }
             }
         };
-        // A failed socket write does not always mean that the client is gone. The client could keep sending requests
-        // forever, so limit the time spent reading them.
+        // This loop normally ends quickly, because the client has disconnected. However, a write can also fail while
+        // the client is still connected and sending requests. The timeout keeps such a client from being served
+        // forever.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, handling).await;
     }
 
@@ -425,9 +426,9 @@ impl Incoming {
         }
     }
 
-    /// Returns the maximum number of bytes to read from the socket. Reads are restricted while buffered requests use a
-    /// lot of memory. A connection that has reserved memory for a request then reads only the rest of that request. Any
-    /// other connection reads only the small amount that is allowed without a reservation.
+    /// Returns the maximum size of the next socket read, in bytes. The limit is lower while buffered requests use a lot
+    /// of memory. In that state, a connection with a memory reservation may read to the end of its current request. A
+    /// connection without a reservation may only fill its buffer to about `PARTIAL_BYTES_MIN`.
     fn read_bytes_max(&self) -> usize {
         if !self.shared.limits.is_crowded() {
             return READ_BYTES;

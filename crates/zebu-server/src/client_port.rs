@@ -89,8 +89,8 @@ impl ClientPorts {
                 .spawn_scoped(scope, turn_away);
             // If the thread cannot be started, clients have to wait until the data is loaded.
             let thread = thread.ok().map(|thread| thread.thread().clone());
-            // Stop the helper thread from a drop guard. Otherwise, if `load` panicked, `thread::scope` would wait
-            // forever for that thread to finish.
+            // This guard stops the helper thread even if `load` panics. Without it, `thread::scope` would wait forever
+            // for that thread to finish.
             let _loaded = Finally(|| {
                 is_loaded.store(true, Ordering::Release);
                 thread.iter().for_each(Thread::unpark);
@@ -117,7 +117,8 @@ fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
         _ => received.first_chunk().and_then(|bytes| Word::from_bytes(*bytes)),
     };
     if let Some(answer) = word.and_then(|word| words::answer_while_loading(word, allowed)) {
-        // A new socket's send buffer has room for the whole answer.
+        // The socket is non-blocking, but this write needs no retry: the whole answer fits in a new socket's send
+        // buffer.
         let _ = socket.write_all(answer.as_bytes());
     }
     true

@@ -46,7 +46,8 @@ pub struct ReconfigRefusal {
 }
 
 impl<C: Connection> Node<C> {
-    /// Updates what the leader knows about the ensemble. Has no effect if this server is not the leader.
+    /// Updates the leader's record of the latest proposed configuration and of which followers are in sync. Has no
+    /// effect if this server is not the leader.
     pub fn set_membership(&mut self, membership: Membership) {
         if let Some(leading) = self.duty.leading() {
             leading.membership = membership;
@@ -59,7 +60,7 @@ impl<C: Connection> Node<C> {
         self.duty.leading()?.reconfig.take()
     }
 
-    /// Takes the reason why the last reconfiguration was refused. Returns `None` if it has already been taken.
+    /// Returns the error code and reason for the last refused reconfiguration. Each refusal is returned only once.
     pub fn take_refusal(&mut self) -> Option<ReconfigRefusal> {
         self.duty.leading()?.refusal.take()
     }

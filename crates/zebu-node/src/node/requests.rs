@@ -56,7 +56,7 @@ pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
     OpCode::is_client_write(op) || op == OpCode::Sync.code() && is_in_ensemble
 }
 
-/// Requests from a closed connection that the node will never answer.
+/// Totals for requests that will never be answered, because their connection has closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Abandoned {
     /// Number of requests.
@@ -119,10 +119,10 @@ pub(super) enum PendingKind {
     /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
     /// is then dropped without a reply.
     Dropped,
-    /// A barrier that holds back the later requests in the queue; it is not a request itself. The barrier is lifted
-    /// once the writes that the session sent on previous connections have taken effect. `due` is the last transaction
-    /// that must be applied first. On a learner, `due` is `None` until the leader has answered the sync request sent
-    /// for this barrier.
+    /// A barrier in the queue, not a real request. After a client reconnects, its new requests wait here until the
+    /// writes from its previous connections have taken effect. The wait ends when the transaction with zxid `due` is
+    /// applied. A learner has to ask the leader for that zxid with a sync request, so `due` is `None` until the leader
+    /// replies.
     EarlierWrites { due: Option<Zxid> },
     /// A connect request for a new session. It is answered once the createSession transaction is applied.
     Connect {
@@ -213,7 +213,8 @@ impl<C: Connection> Node<C> {
         Abandoned::default()
     }
 
-    /// Handles a request according to this server's role. Returns how the request will be answered.
+    /// Starts handling a request according to this server's role. The result says what the request must wait for in the
+    /// connection's queue, and which reply to send afterwards.
     fn admit_request(
         &mut self,
         replica: &Replica,
@@ -308,8 +309,9 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // A follower or observer counts the write as abandoned right away. It cannot wait until the write is
-            // applied, because it no longer recognizes the resulting transaction once the client has disconnected.
+            // A leader or standalone server reports a pending write as abandoned later, when the write is applied. A
+            // learner cannot do that, because it does not recognize the transaction after the client disconnects. A
+            // learner therefore adds its pending writes to `abandoned` now.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -336,9 +338,9 @@ impl Deciding {
         }
     }
 
-    /// Creates the transaction for a request, or returns an error code if the request is refused without a transaction.
-    /// On success, the result lists the positions of any create2 operations in a multi, which are needed to build the
-    /// reply.
+    /// Creates the transaction for a request. Returns an error code if the request is refused without a transaction.
+    /// For a multi request, the `Ok` value says which operations are create2. The reply must include the new znode's
+    /// metadata for those operations, but the transaction usually records them as plain creates.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -445,8 +447,8 @@ impl Deciding {
                 }
                 return Ok(());
             }
-            // Accept this from any learner, even one that is not recorded as the session's owner. The client may have
-            // moved to that learner's server.
+            // Any learner may close a session, even if another server is recorded as the session's owner. The client
+            // may have reconnected to this learner in the meantime.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
             _ if common.refuses_writes => return Err(ErrorCode::NotReadOnly),

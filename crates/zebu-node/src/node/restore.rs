@@ -17,8 +17,8 @@ use crate::read::Replica;
 pub enum RestoreStep {
     /// Refuse client writes from now on. Sessions can still be created and closed.
     Begin,
-    /// Change the tree. The outer vector has one entry per transaction, and each inner vector holds that transaction's
-    /// changes. See [`zebu_tree::Pending::prepare_exactly`].
+    /// Apply a batch of transactions to the tree. Each inner vector lists the changes of one transaction. See
+    /// [`zebu_tree::Pending::prepare_exactly`].
     Change(Vec<Vec<Txn>>),
     /// Accept client writes again.
     End,
@@ -55,7 +55,8 @@ impl<C: Connection> Node<C> {
         Some(history.last_prepared)
     }
 
-    /// Returns whether the tree is being restored from a snapshot. The restore is abandoned if the server's role ends.
+    /// Returns whether the tree is being restored from a snapshot. A leader abandons the restore if it loses
+    /// leadership.
     #[must_use]
     pub const fn is_restoring(&self) -> bool {
         match &self.duty {

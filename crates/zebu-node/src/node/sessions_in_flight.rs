@@ -10,8 +10,8 @@ use super::commit::InFlight;
 /// clients reconnect. Even when thousands of clients reconnect at once, each transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
-    /// Maps each session to the zxid of its latest transaction. The map only covers transactions up to the zxid
-    /// `until`. An entry may refer to a transaction that has since been applied.
+    /// The zxid of each session's latest indexed transaction, which may have been applied by now. Transactions with a
+    /// zxid greater than `until` have not been indexed yet.
     last: BTreeMap<SessionId, Zxid>,
     until: Zxid,
 }

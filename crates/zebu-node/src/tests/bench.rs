@@ -69,7 +69,8 @@ pub(super) struct Recorder {
     pub(super) abandoned: usize,
     /// Xids of refused requests.
     pub(super) refused: Vec<i32>,
-    /// Connections whose reads must wait for writes that the same session sent on earlier connections.
+    /// Connections on which reads are held back, because the session still has pending writes from before it
+    /// reconnected.
     pub(super) behind: BTreeSet<ConnId>,
 }
 

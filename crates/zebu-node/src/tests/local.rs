@@ -497,7 +497,8 @@ fn a_read_only_server_disconnects_writing_clients_and_global_sessions() {
     let unknown = bench.conn();
     bench.connect(&unknown, &wants(SessionId(1 << 56 | 4711), Some(true)));
     assert_eq!(bench.got(&unknown), [Got::Expired, Got::ClosedAfterOutput]);
-    // Another server may have created this session after this server lost its leader.
+    // This unknown session must not be reported as expired. Its id comes from another server, which may have created
+    // the session while this server had no leader.
     let living = bench.conn();
     bench.connect(&living, &wants(SessionId(2 << 56 | 4711), Some(true)));
     assert_eq!(bench.got(&living), [Got::Closed]);

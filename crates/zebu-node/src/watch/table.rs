@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the memory collected here, which the hash table no longer needs. Also reserves room to collect the garbage
-    /// from the next `removals` record removals, so that those removals do not have to allocate.
+    /// Frees the pages that the hash table has discarded. Then reserves capacity in this buffer, so that the table can
+    /// remove another `removals` records without allocating memory.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -107,7 +107,8 @@ impl<T: Hashed> Table<T> {
         }
     }
 
-    /// Moves the memory that this table no longer needs into `unused`, which must be empty.
+    /// Hands the table's discarded pages to the caller, which can then free them without holding a lock. The pages are
+    /// swapped into `unused`, which must be empty.
     pub(super) const fn swap_unused(&mut self, unused: &mut Unused<T>) {
         core::mem::swap(&mut self.unused, unused);
     }
@@ -130,8 +131,8 @@ impl<T: Hashed> Table<T> {
         page.entries.get_mut(number as usize % PAGE)?.value.as_mut()
     }
 
-    /// Looks up a record by its hash and returns its index. Hashes can collide, so the callback `is_it` decides whether
-    /// a candidate is the right record.
+    /// Returns the index of the record that has this hash and satisfies the given predicate. The predicate is needed
+    /// because hashes can collide.
     pub(super) fn find(&self, hash: u32, is_it: impl Fn(&T) -> bool) -> Option<u32> {
         if self.chain_count == 0 {
             return None;
@@ -205,8 +206,8 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // Charge one extra slot for each page of records scanned. Otherwise, the `count` limit would not stop a
-            // scan through a long run of empty pages.
+            // The scan may examine at most `count` slots. Count moving to the next page as one slot, so that this limit
+            // also applies to a long run of empty pages.
             left = left.saturating_sub(1);
         }
         None

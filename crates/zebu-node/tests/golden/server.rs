@@ -79,7 +79,7 @@ impl Conn {
     }
 }
 
-/// Replaces the network in these tests. Appends each outgoing frame to its connection's `sent` queue.
+/// A fake network. Appends each outgoing frame to its connection's `sent` queue.
 struct Wire;
 
 impl Outputs<Conn> for Wire {
@@ -164,7 +164,8 @@ impl<'a> Server<'a> {
             several_addresses: false,
             containers: ContainerConfig::default(),
         };
-        // Session ids contain 40 bits of the server's start time.
+        // Session ids are derived from the server's start time. Extract those 40 bits from the first recorded id and
+        // use them as the start time, so that this server issues the same ids as the recorded one.
         let start = (run.first_session() >> 16) & 0xff_ffff_ffff;
         let now = Now {
             mono: MONO,

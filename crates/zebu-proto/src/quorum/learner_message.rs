@@ -89,11 +89,12 @@ pub enum LearnerMessage<B> {
 }
 
 impl<'a> LearnerMessage<&'a [u8]> {
-    /// Decodes a packet. Bytes after the last field are ignored, as in Java, except in PING.
+    /// Decodes a packet. Like Java ZooKeeper, this ignores extra bytes after the last field. PING packets are the
+    /// exception: their data must consist of whole session entries.
     ///
     /// # Errors
     /// [`DecodeErrorKind::Unknown`] if learners do not send packets of this type. A Java leader ignores such packets.
-    /// Any other error means that the data does not match the type.
+    /// Any other error means that the packet's data is malformed.
     pub fn decode(packet: QuorumPacket<'a>) -> Result<Self, DecodeError> {
         Self::decode_as(packet, |bytes| bytes)
     }
@@ -188,7 +189,7 @@ impl<B> LearnerMessage<B> {
 }
 
 impl<B: AsRef<[u8]>> LearnerMessage<B> {
-    /// Appends the packet as Java ZooKeeper sends it.
+    /// Appends the packet to `out`, in the format that Java ZooKeeper uses.
     pub fn encode(&self, out: &mut impl Write) {
         let kind = self.packet_type();
         match self {

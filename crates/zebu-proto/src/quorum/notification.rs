@@ -193,7 +193,7 @@ impl<'a> ElectionMessage<&'a [u8]> {
         })
     }
 
-    /// Returns a copy that owns its configuration texts.
+    /// Converts this into an owned message by copying the borrowed `config` and `change` fields.
     #[must_use]
     pub fn into_owned(self) -> ElectionMessage<Vec<u8>> {
         ElectionMessage {

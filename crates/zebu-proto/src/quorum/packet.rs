@@ -191,7 +191,7 @@ pub(super) fn encode_packet(out: &mut impl Write, kind: PacketType, zxid: Zxid, 
     encode_authinfo(out, None);
 }
 
-/// Appends a buffer that contains the concatenation of the given slices.
+/// Appends the slices as a single length-prefixed byte string (a Jute `buffer`). `None` is written as length -1.
 pub(super) fn encode_pieces(out: &mut impl Write, pieces: Option<&[&[u8]]>) {
     let Some(pieces) = pieces else {
         return out.int(-1);

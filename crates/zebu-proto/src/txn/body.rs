@@ -10,12 +10,12 @@ use crate::{AclList, OpCode, Value};
 /// The kind of create transaction. Each kind has its own type number and record format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CreateTxnKind {
-    /// A node created by `create`, type 1; persistent or ephemeral.
+    /// A persistent or ephemeral node created by a `create` request (transaction type 1).
     Create {
         /// Whether the node is ephemeral. It then belongs to the session in the transaction's header.
         ephemeral: bool,
     },
-    /// A node created by `create2`, type 15; persistent or ephemeral.
+    /// A persistent or ephemeral node created by a `create2` request (transaction type 15).
     Create2 {
         /// Whether the node is ephemeral. It then belongs to the session in the transaction's header.
         ephemeral: bool,

@@ -231,9 +231,9 @@ fn every_configuration_survives_a_round_trip() {
             assert_eq!(QuorumConfig::parse(text).unwrap().to_string(), text);
             texts.insert(text.to_owned());
         }
-        // There are five configurations. Three are from the ensemble without groups: before the first election, after
-        // that election, and after the reconfiguration. Two are from the ensemble with groups: before and after the
-        // first election.
+        // The recording covers two ensembles, one with plain majority quorums and one with hierarchical quorums. Each
+        // has one configuration before its first election and one after. The first ensemble is also reconfigured, which
+        // makes five configurations in total.
         assert_eq!(texts.len(), 5);
         let config = |start| {
             let text = texts.iter().find(|text| text.ends_with(start)).unwrap();

@@ -38,8 +38,8 @@ pub(crate) struct Named {
 pub(crate) enum Setup {
     /// A standalone server that receives every kind of request.
     Standalone,
-    /// A three-server ensemble, recorded at the leader. The recording continues after that server is restarted without
-    /// the other two.
+    /// The leader of a three-server ensemble. Later in the recording, this server is restarted while the other two are
+    /// down.
     Ensemble,
     /// A standalone server that requires SASL and has TTL nodes disabled.
     Secured,

@@ -196,8 +196,8 @@ fn multis() {
             },
         ];
         check(run, "multi/success", 0, 47, 0x1b, Txn::Multi(elements));
-        // Elements before the failed one are logged as if they had succeeded. Only the error codes after them show that
-        // nothing was applied.
+        // When a multi fails, the operations before the failing one are logged as if they had succeeded. Only the error
+        // entries later in the same transaction show that nothing was applied.
         let mut elements = vec![create(plain, "/app/f", b"f", 17)];
         let errors = [ErrorCode::BadVersion, ErrorCode::RuntimeInconsistency];
         elements.extend(errors.map(|code| Txn::Error { err: code.code() }));
@@ -244,8 +244,8 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
-        // The server deletes containers on its own, so this transaction has session id 0. `check` adds its session
-        // argument to the id of the first session. Pass the negative of that id to get 0.
+        // No client is involved in deleting a container, so this transaction has session id 0. `check` takes the
+        // session as an offset from the first session's id, so pass the offset that results in 0.
         let no_session = -run.session(0).0;
         check(run, "server/container", no_session, 0, 0x1_0000_000f, txn);
     });

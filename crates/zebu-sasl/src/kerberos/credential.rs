@@ -303,7 +303,7 @@ fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, Kerb
     })
 }
 
-/// Converts a KDC error message into an error that explains why the request was refused.
+/// Builds a readable explanation of why the KDC refused a request, based on the error code in the KDC's reply.
 fn refusal(error: KrbError, client: &Principal, server: &Principal) -> KerberosError {
     let cause = match error.code {
         6 => format!("{client} is unknown"),

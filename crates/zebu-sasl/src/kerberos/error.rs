@@ -56,7 +56,8 @@ pub(crate) enum KerberosError {
         /// Versions and encryption types of the keys in the keytab.
         present: String,
     },
-    /// The client's ticket is for another service, or for another name of this service.
+    /// The client's ticket names a different service principal. The client may have meant another service, or may know
+    /// this service by a different name.
     #[error("the client's ticket is for {ticket}, and this service is {service}")]
     OtherService {
         /// The service name from the client's ticket, truncated.

@@ -40,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The operation that the log text in `success` was formatted for, such as `setData`. Clients often repeat an
-    /// operation, so that text is reused until the operation changes.
+    /// The operation in this client's last successful log line, such as `setData`. Clients often repeat an operation,
+    /// so the fixed part of that line is cached in `success` until the operation changes.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -292,7 +292,7 @@ mod tests {
 
     const SESSION: SessionId = SessionId(0x0100_006f_3d0a_0000);
 
-    /// Returns the line that `write` adds, without its timestamp.
+    /// Calls `write` on an empty `Lines` buffer, and returns the resulting audit log line without its timestamp.
     fn line(write: impl FnOnce(&mut Lines)) -> String {
         let mut lines = Lines::new();
         lines.account = "root".into();

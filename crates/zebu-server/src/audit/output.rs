@@ -74,7 +74,7 @@ fn first_lines(text: &[u8]) -> usize {
         .map_or(text.len(), |at| TEXT_BYTES + at + 1)
 }
 
-/// Writes a line to the server's log, without its time and level, because the server's log adds its own.
+/// Writes an audit line to the server's log. Strips the timestamp and level first, because the logger adds its own.
 fn log(line: &str) {
     let line = line.get(TIME_BYTES..).unwrap_or_default();
     if let Some(event) = line.strip_prefix(ERROR) {

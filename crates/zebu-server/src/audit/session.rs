@@ -20,11 +20,11 @@ pub(super) struct Session {
     /// The client's identities as of its most recent request.
     ids: Arc<[Id]>,
     requests: VecDeque<Asked>,
-    /// Part of the audit log line for each pending request, formatted in advance and stored back to back. Each part has
-    /// the znode's path, and its create mode or ACL where applicable.
+    /// Preformatted audit log text for all pending requests, concatenated in request order. A request's text consists
+    /// of the znode's path and, where applicable, the create mode or ACL.
     targets: Vec<u8>,
-    /// The byte range in `targets` for the request that finished last. The bytes before this range are no longer
-    /// needed.
+    /// The position of the last finished request's log text within the `targets` buffer. All text before this range is
+    /// no longer needed.
     target: Range<usize>,
     /// The client's details for the audit log. Each request is logged with the identities that the client had when
     /// sending it, so this field is updated as requests finish.
@@ -110,9 +110,9 @@ impl Session {
         });
     }
 
-    /// Removes a finished request from the queue and logs it. The first request for which `is_it` returns `true` is
-    /// chosen. Older requests are discarded, because they will never be answered. The callback `write` does the
-    /// logging. Its arguments are the client as of that request, the request itself, and the formatted znode details.
+    /// Removes the oldest pending request that matches the predicate, and calls `write` to log it. Any requests ahead
+    /// of it in the queue are discarded, because they will never be answered. `write` receives the client, the request
+    /// and the request's preformatted log text. The client has the identities that it had when it sent the request.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {

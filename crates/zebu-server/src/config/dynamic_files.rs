@@ -7,7 +7,7 @@
 //! | `zoo.cfg.bak` | the original `zoo.cfg`, which still contains the list of servers |
 //!
 //! Each file is written under a temporary name, synced and renamed, and then the directory is synced. `zoo.cfg` may
-//! contain passwords, so its backup and its new version keep the original's owner and permissions.
+//! contain passwords, so both the backup and the rewritten `zoo.cfg` keep the original's owner and permissions.
 //!
 //! The member lists never contain TLS client addresses, because Java servers reject a `server.N` line with a second
 //! semicolon. When the list moves out of `zoo.cfg`, the server keeps its own TLS client address in `zoo.cfg` as
@@ -19,7 +19,7 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `zoo.cfg.dynamic.kept` | the committed list with its version, and the list in `zoo.cfg` that it replaces |
+//! | `zoo.cfg.dynamic.kept` | the committed list with its version, and a copy of the outdated list from `zoo.cfg` |
 //! | `zoo.cfg.dynamic.next` | the latest proposed list, as above |
 //!
 //! Source: `QuorumPeerConfig.writeDynamicConfig`, `editStaticConfig`, `backupOldConfig`.
@@ -141,9 +141,9 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
 /// list is stored in the file `kept`, under the key `replaced`. Returns `None` if the file is unreadable or belongs to
 /// another version.
 ///
-/// The caller compares the result with the current `zoo.cfg` to detect a manual edit. Suppose that an operator edits
-/// the list and restarts one server. The other servers send it the old list, with the same version as before. Saving
-/// the old list must not undo the edit. The edit takes effect once no running member uses the old list.
+/// The caller compares the result with the current `zoo.cfg` to detect a manual edit. For example, an operator changes
+/// the list from A to B and restarts one server. The other servers still use A, so the restarted server receives A from
+/// them and saves it again. That must not undo the edit: B should take effect once no running member uses A.
 fn replaced_by(kept: &Path, version: ConfigVersion) -> Option<String> {
     let (text, _) = properties::decode(fs::read(kept).ok()?);
     let pairs = properties::parse(&text).ok()?;
@@ -189,7 +189,7 @@ pub(super) fn sorted_lines(config: &QuorumConfig) -> String {
     lines.join("\n")
 }
 
-/// A member list that was moved from `zoo.cfg` to a separate file, with the details needed to update `zoo.cfg`.
+/// Describes how to rewrite `zoo.cfg` after the member list has been saved to a separate file.
 struct Moved<'a> {
     /// Path of the new member list file.
     list: &'a Path,
@@ -514,8 +514,8 @@ mod tests {
         // If the operator edits `zoo.cfg` and the ensemble then commits a new membership version, the new version wins.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // Now make `zoo.cfg` match the member list saved in the data directory. The two lists agree, so there is no
-        // edit to preserve, and the server keeps the saved version number.
+        // The operator now changes `zoo.cfg` back to `old`, which is the list that the ensemble uses. This change does
+        // not count as a pending edit, so the server keeps the saved list and its version number.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

@@ -74,7 +74,7 @@ pub enum SettingState {
 }
 
 impl SettingState {
-    /// Returns the state as shown to users, for example `in force`.
+    /// Returns the label that users see for a setting in this state, such as "in force" or "ignored".
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -142,8 +142,8 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
         Some(_) if !has_effect => SettingState::Overridden,
         // The membership has changed since `zoo.cfg` was written, so the server uses its saved member list.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
-        // A setting that zebu does not support starts out as `InForce`, which is correct if its value matches what zebu
-        // does anyway. For any other value, a notice is attached later and changes the state to `Ignored`.
+        // Unsupported settings (`NotYet`) also start as `InForce`. They keep that state if their value matches zebu's
+        // built-in behaviour. Otherwise, `attach` later adds a notice and changes the state to `Ignored`.
         Some(Meaning::Used(_) | Meaning::Membership | Meaning::NotYet { .. }) => SettingState::InForce,
         Some(Meaning::Nothing { .. } | Meaning::DeadSpelling(_)) | None => SettingState::Ignored,
     };

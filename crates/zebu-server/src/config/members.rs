@@ -38,8 +38,8 @@ impl Draft {
         for (key, setting) in settings.in_order() {
             if matches!(setting.row.meaning, Meaning::Membership) {
                 match dynamic_file {
-                    // Like Java, ignore the `version` key: the list's version is part of the dynamic configuration
-                    // file's name.
+                    // Like Java ZooKeeper, ignore a `version` key in `zoo.cfg`. The member list's version comes from
+                    // the name of the dynamic configuration file.
                     Some(_) if key == "version" => {}
                     Some(_) => return Err(setting.refuse("nothing, because dynamicConfigFile contains the list")),
                     None => add_line(&mut membership, key, &setting.value, several)
@@ -81,8 +81,9 @@ impl Draft {
         }
     }
 
-    /// Reads the member lists that this server saved itself: the committed list in the data directory (`.dynamic.kept`)
-    /// and the latest proposed list (`.dynamic.next`). `file` is the path of `zoo.cfg`.
+    /// Loads any member lists saved during earlier runs of this server. The `.dynamic.kept` file in the data directory
+    /// holds the committed list, and the `.dynamic.next` file holds the latest proposed list. `file` is the path of
+    /// `zoo.cfg`.
     fn find_changes(&mut self, file: &Path, several: bool) -> Result<(), ConfigError> {
         let kept = dynamic_files::kept(file, &self.config.data_dir);
         if kept.exists() {
@@ -208,8 +209,9 @@ impl Draft {
             if config.client.is_some() || config.secure_client.is_some() {
                 return Ok(());
             }
-            // If the member list contains client ports, the real mistake may be a missing or wrong `myid`. In that
-            // case, `own_id` returns a more helpful error.
+            // This server has no client port. If the member list contains client ports, the cause may be a missing or
+            // wrong `myid` file. Check that first with `own_id`, because its error is more helpful than "missing
+            // `clientPort`".
             let mut members = config.ensemble.membership.members.values();
             if members.any(|member| member.client.is_some()) {
                 self.own_id()?;
@@ -304,8 +306,8 @@ impl Draft {
         })
     }
 
-    /// Returns the source location of a member list entry such as `server.1`, for error messages. If the server uses a
-    /// list saved in the data directory, returns the first line of that file.
+    /// Returns the location of a member list entry such as `server.1`, for error messages. If the list in use was saved
+    /// in the data directory, the location is always line 1 of that file.
     fn list_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.kept_list {
             Some(path) => Place::File {

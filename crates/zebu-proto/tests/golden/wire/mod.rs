@@ -171,8 +171,8 @@ impl<'a> Script<'a> {
         body.check(rest);
     }
 
-    /// Checks the next reply labelled `name`. Use this if the request has a watch type that is new in Java ZooKeeper
-    /// 3.9. Release 3.9 reports success with an empty body, and release 3.8 reports an error.
+    /// Checks the next reply labelled `name`, for a request that uses a watch type added in Java ZooKeeper 3.9. Expects
+    /// an empty success reply in a 3.9 recording, and `MarshallingError` in a 3.8 recording.
     #[track_caller]
     fn known_since_39(&mut self, name: &str, xid: i32, zxid: i64) {
         if self.is_380() {
@@ -212,8 +212,9 @@ impl<'a> Script<'a> {
         self.missed_event(name, zxid, event, path);
     }
 
-    /// Checks the type, path and zxid of a watch event that the client missed while it was disconnected. Every Java
-    /// ZooKeeper release sends missed events with zxid -1, so `zxid` is not adjusted for the release.
+    /// Checks the type, path and zxid of a watch event that the client missed while it was disconnected. Unlike
+    /// `event`, this expects the same `zxid` in every Java ZooKeeper release, because they all send missed events with
+    /// zxid -1.
     #[track_caller]
     fn missed_event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
         let payload = self.take(name, |frame| frame.direction == Direction::Reply && is_event(frame));
