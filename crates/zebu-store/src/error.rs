@@ -144,8 +144,7 @@ pub enum StoreError {
         /// The sink's error.
         source: Arc<SinkError>,
     },
-    /// All files were read successfully, but the `RecoverySink` that received their data reports that the resulting
-    /// state is incomplete.
+    /// Recovery read every file successfully, but the recovered state is incomplete. `RecoverySink::end` detects this.
     #[error(
         "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other members \
          are well, empty this directory and let the leader fill it",
@@ -182,7 +181,7 @@ pub enum StoreError {
         path: PathBuf,
         /// The epoch in that file.
         found: Epoch,
-        /// Name of the source that has a higher epoch than the file at `path`: "the log" or "currentEpoch".
+        /// Where the conflicting, higher epoch was found: "the log" or "currentEpoch".
         reason: &'static str,
         /// The later epoch.
         wanted: Epoch,

@@ -47,18 +47,18 @@ impl Shared {
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Prepares `currentEpoch` for the installation of a snapshot from a later epoch. `epoch` is the snapshot's epoch.
-    /// The file and the data cannot be replaced in one atomic step, so the file must be valid for both the old data and
-    /// the new snapshot.
+    /// Makes `currentEpoch` safe against a crash while a snapshot from a later epoch is installed. `epoch` is the
+    /// snapshot's epoch. The file and the data cannot be replaced in one atomic step. A restart must find the right
+    /// epoch whether the old data or the new snapshot survives.
     ///
-    /// If `currentEpoch` is missing, zebu and Java ZooKeeper fall back to the epoch of the last transaction, which is
-    /// always correct for the snapshot. If the fallback is also correct for the old history, this method removes the
-    /// file. Otherwise it keeps the file and writes the snapshot's epoch to `currentEpoch.tmp` for Java ZooKeeper.
+    /// Without `currentEpoch`, zebu and Java ZooKeeper use the epoch of the last transaction. So if the file merely
+    /// repeats that epoch, this method removes the file. Otherwise the file must stay, and this method writes the
+    /// snapshot's epoch to `currentEpoch.tmp` for Java ZooKeeper.
     ///
-    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. This is normally harmless,
-    /// because a Java server reads the file only if its data is from a later epoch than `currentEpoch`. For that to
-    /// happen, a Java server would also have to crash while receiving another leader's history. Java ZooKeeper's own
-    /// temporary files carry the same risk.
+    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server reads that file
+    /// only if its data is from a later epoch than `currentEpoch`. So the stale file matters only after a second crash,
+    /// while a Java server is receiving another leader's history. Java ZooKeeper's own temporary files carry the same
+    /// risk.
     fn leave_epoch_open(&self, epoch: Epoch) -> Result<(), StoreError> {
         let log = layout::list_logs(&*self.disk, &self.log_dir)?
             .pop()

@@ -127,8 +127,9 @@ impl SnapshotFile {
         suffix.is_some_and(|suffix| [TEMPORARY_SUFFIX_JAVA, TEMPORARY_SUFFIX_1, INSTALL_SUFFIX_1].contains(&suffix))
     }
 
-    /// Returns whether this snapshot is only partly installed: an early version of zebu (format 1) received it from a
-    /// leader, but was interrupted while deleting the older snapshots and logs.
+    /// Returns whether the file name ends in `.zebu-install`. Early versions of zebu (on-disk format 1) used this
+    /// suffix for a snapshot from a leader until they had deleted all older snapshots and logs. A leftover suffix means
+    /// that this cleanup was interrupted.
     pub(crate) fn is_half_installed(&self) -> bool {
         file_name(&self.path).is_some_and(|name| name.ends_with(INSTALL_SUFFIX_1))
     }
@@ -137,7 +138,7 @@ impl SnapshotFile {
     /// or lock anything on disk.
     ///
     /// # Errors
-    /// If the file is damaged, or the sink refuses its contents. The state of the sink is then undefined.
+    /// If the file is damaged, or `sink` rejects the snapshot data. After an error, `sink` may hold partial data.
     pub fn read(
         &self,
         disk: &dyn Disk,

@@ -113,8 +113,8 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Read from the file's first transaction instead of skipping to `after`. This also detects gaps in the earlier
-        // part of the file.
+        // Scan the file from its first transaction, even though the requested range may start later. This also detects
+        // gaps in the earlier part of the file.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {
@@ -142,9 +142,9 @@ impl Store {
         }))
     }
 
-    /// Like [`Store::log_part_reader`], but for a learner that is known to have all transactions up to `after` and
-    /// needs only the newer ones. This method does not check the whole range first, so the reader may stop before
-    /// `until`. The log need not contain `after` itself: it may begin with the next transaction.
+    /// Like [`Store::log_part_reader`], but for a learner whose history is known to match this log. The reader returns
+    /// the zxid range `(after, until]`. The range is not checked in advance, so the reader may stop early. The log need
+    /// not contain the learner's last transaction: it may begin with the next one.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.

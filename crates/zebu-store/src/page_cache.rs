@@ -1,8 +1,9 @@
 //! Evicts obsolete files from the operating system's page cache.
 //!
-//! A server rarely reads the files it writes, yet the kernel would keep them cached until memory runs low. They would
-//! count toward a container's memory usage, and every log write would need pages that have not been used recently. Such
-//! pages are slow to allocate, especially in a virtual machine.
+//! A server rarely reads the files it writes, yet the kernel would keep them cached until memory runs low. The cached
+//! files would count toward a container's memory usage. Eviction also speeds up log writes, because the kernel can
+//! reuse the pages that were just freed. Allocating memory that has long been idle is slower, especially in a virtual
+//! machine.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};

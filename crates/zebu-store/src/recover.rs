@@ -77,7 +77,7 @@ pub trait RecoverySink {
     /// If the transaction cannot be applied. Recovery then fails.
     fn txn(&mut self, record: TxnRecord, raw: &[u8]) -> Result<(), SinkError>;
 
-    /// Called at the end of the log.
+    /// Lets the sink run its final checks, after the last transaction in the log has been replayed.
     ///
     /// # Errors
     /// If the resulting state is incomplete. Recovery then fails without changing anything on disk.
@@ -125,8 +125,8 @@ pub struct Cut {
     pub path: PathBuf,
     /// Offset of the removed bytes in the log file, which is also the end of the preceding complete record.
     pub offset: u64,
-    /// What was wrong with the incomplete record at the end of the file. `None` if the file had no header or no records
-    /// at all, or if the bytes were removed from the middle of the file.
+    /// The defect in the file's last, incomplete record. `None` if there was no such record: the incomplete write was
+    /// in the middle of the file, or the file had no header or no records at all.
     pub problem: Option<LogProblem>,
     /// File that contains a copy of the removed bytes. `None` if they were all zeros, or if the disk was full.
     pub kept: Option<PathBuf>,
@@ -249,14 +249,13 @@ impl Store {
     /// Checks that it is safe to treat a directory with no log and no usable snapshot as a new database. `unfinished`
     /// lists the directory's incomplete snapshots.
     ///
-    /// An incomplete snapshot is usually harmless, because the server still has its data in older files. This directory
-    /// has no older files, so the snapshot was the only copy of the data. It may be a partly copied backup, or a
-    /// truncated snapshot from a leader. Zebu then refuses to start. Java ZooKeeper refuses only if the snapshot is
-    /// compressed, and otherwise starts with an empty database.
+    /// With no older files to fall back on, an incomplete snapshot may have been the only copy of the data. For
+    /// example, it may be a partly copied backup. Zebu refuses to start in that case. Java ZooKeeper refuses only if
+    /// the snapshot is compressed, and otherwise starts with an empty database.
     ///
-    /// Two kinds of incomplete snapshot are harmless here: the first snapshot of a new database, and a tree that a Java
-    /// server was receiving from its first leader. In the second case the server never acknowledged the tree, so
-    /// `currentEpoch` still holds an earlier epoch.
+    /// The check ignores snapshots that cannot hold acknowledged data. One is a new database's first snapshot, at zxid
+    /// 0. The other is a snapshot from a later epoch than `currentEpoch`. A Java server leaves such a file if it stops
+    /// while downloading the snapshot from its first leader.
     fn check_new_database(&self, unfinished: &[Lost]) -> Result<(), StoreError> {
         let current = match self.read_epoch(EpochFile::Current) {
             Ok(current) => current,
@@ -272,10 +271,9 @@ impl Store {
         )
     }
 
-    /// Finishes a snapshot installation that an early version of zebu (format 1) began. Returns the log files to
-    /// replay. The early version received `snapshot` from a leader, but stopped before it had deleted all older
-    /// snapshots and logs. This method deletes those files now. It deletes nothing if a Java server has since logged
-    /// transactions on top of the snapshot.
+    /// Completes an interrupted snapshot installation left by an early version of zebu (on-disk format 1). `snapshot`
+    /// came from a leader and replaces all other snapshots and logs, so this method deletes them. It deletes nothing if
+    /// a Java server has since logged transactions on top of the snapshot. Returns the log files to replay.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -295,8 +293,8 @@ impl Store {
         Ok(Vec::new())
     }
 
-    /// Renames the loaded snapshot if an interrupted server left it under a temporary name. Java ZooKeeper also loads
-    /// snapshots with temporary names.
+    /// Renames the loaded snapshot to its final name, if necessary. A crash can leave a complete snapshot under a
+    /// temporary name. Like Java ZooKeeper, zebu loads such a snapshot.
     fn give_final_name(&self, snapshot: &mut SnapshotFile) -> Result<(), StoreError> {
         if snapshot.has_final_name() {
             return Ok(());
@@ -328,7 +326,8 @@ impl Store {
         shared.remove_in_order(&shared.snapshot_dir, unfinished)
     }
 
-    /// Returns the trailing log files that contain no complete record, and how each of them ends.
+    /// Returns the files at the end of the log that contain no complete record. Each comes with a `FileEnd`, which says
+    /// whether the file lacks a header, ends cleanly, or ends in a partial record.
     fn files_without_records(
         &self,
         files: &[LogFile],
@@ -426,7 +425,8 @@ impl Store {
         }
     }
 
-    /// Makes a log file's last batch durable, and removes an incomplete write after it.
+    /// Makes a log file's last batch durable. If the file ends in a partial record, truncates the file to remove that
+    /// record.
     fn repair_end(&self, file: &LogFile, end: FileEnd) -> Result<Option<Cut>, StoreError> {
         let disk = &*self.shared().disk;
         let reader = LogFileReader::open(disk, file.clone(), self.read_rules()?)?;
@@ -462,8 +462,8 @@ impl Store {
         let path = shared.log_dir.join(layout::cut_name(file.first, part.start));
         match copy(&*shared.disk, &reader, part, &path) {
             Ok(()) => Ok(Some(path)),
-            // Skip the copy if the disk is full: the server must still be able to start, so that it can purge old
-            // files.
+            // The disk is full, so give up on saving the removed bytes. The server must still be able to start, so that
+            // it can purge old files.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => match shared.disk.remove(&path) {
                 // Remove the incomplete copy. It may not exist: if the disk is out of inodes, it was never created.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("remove", &path, error)),
@@ -575,26 +575,27 @@ impl Lost {
         }
     }
 
-    /// Returns whether data is lost because this snapshot failed to load. Call this only if the log does not contain
-    /// the snapshot's zxid. `last` is the last transaction in the log.
+    /// Returns whether recovery must report data loss for this unreadable snapshot. Call this only if the snapshot's
+    /// zxid was not found in the log. `last` is the last transaction in the log.
     ///
-    /// An incomplete snapshot alone does not prove data loss, because its last transactions may never have reached the
-    /// disk. But if the log continues past the snapshot's zxid, the snapshot was once complete and was later
-    /// overwritten. A Java server does this after receiving a leader's tree: if no transaction arrives before its next
-    /// snapshot, it reuses the same file.
+    /// A corrupt snapshot always counts as data loss. An incomplete snapshot usually does not, because a crash may have
+    /// interrupted both the snapshot and the logging of its last transactions.
     ///
-    /// A zxid with counter 0 marks the start of an epoch and is not a transaction. A snapshot with such a zxid is
-    /// ambiguous. If a Java server received it from a leader, it may hold data that is not in the log. If the server
-    /// took the snapshot itself, the log has all the data. The file name does not show which case applies. Recovery
-    /// counts such a snapshot as data loss if it is damaged, but not if it is merely incomplete.
+    /// An incomplete snapshot does count if the log continues past its zxid. The snapshot must then have been complete
+    /// once, and was later overwritten. A Java server overwrites a leader's snapshot if it takes its own snapshot
+    /// before any new transaction arrives.
+    ///
+    /// The exception is an incomplete snapshot from the start of an epoch (zxid counter 0), which never counts. No
+    /// transaction has such a zxid, so its absence from the log proves nothing. Data could be missing if the snapshot
+    /// came from a leader, but the file name does not show where it came from.
     fn is_missed(&self, last: Zxid) -> bool {
         !self.is_unfinished || (self.zxid.counter() != 0 && self.zxid < last)
     }
 }
 
-/// Passes the transactions after `base` to `sink`, and returns the last zxid. `lost` lists newer snapshots that failed
-/// to load. The log must make up for each of them, and this function returns an error if data is missing. That can
-/// happen if a snapshot came from a leader, or was written before its transactions were logged.
+/// Replays the transactions after zxid `base` into `sink`, and returns the last zxid. `lost` lists newer snapshots that
+/// failed to load. Returns an error if one of them held data that is not in the log. A snapshot can hold such data if
+/// it came from a leader, or if it was written before its transactions were logged.
 fn replay(
     log: &mut LogIterator,
     base: Zxid,
@@ -618,9 +619,9 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // A snapshot that failed to load is no longer needed once the replay reaches its zxid. The replay may also jump
-        // over that zxid, for example at the start of an epoch. The jump counts only if the log file's header proves
-        // that no transaction was skipped.
+        // Remove a snapshot from `lost` once the log has supplied all its data. This is the case when the replay
+        // reaches the snapshot's zxid. That zxid may have no record, for example at the start of an epoch. Passing the
+        // zxid is then enough, provided that the log file's header proves that no transaction is missing.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

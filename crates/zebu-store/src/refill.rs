@@ -1,12 +1,12 @@
-//! Tracks whether a server that lost its data is still waiting to receive all of it from a leader.
+//! Keeps a server that lost its data from voting until a leader has sent it a full copy.
 //!
-//! An empty directory is enough to show that the server must not vote, but that evidence disappears once a leader's
-//! tree is installed. The tree alone does not restore everything the server acknowledged before the loss: the
-//! transactions after the tree and the leader's epoch are still missing. If the server crashed at this point and then
-//! voted, it could help elect a leader with an outdated history.
+//! At first, the empty data directory shows that the server must not vote. Once the leader's snapshot is installed, the
+//! directory looks normal. But the server still lacks the transactions after the snapshot, and the leader's epoch. If
+//! it crashed at this point and then voted, it could help elect a leader with an outdated history.
 //!
-//! The marker file `zebu.refilling` covers this window. It holds the epoch of the leader that is sending the data. Java
-//! ZooKeeper does not remove the marker, so it is ignored once `currentEpoch` is higher than that epoch.
+//! The marker file `zebu.refilling` exists until the copy is complete. It holds the epoch of the leader that is sending
+//! the data. A Java server may finish the copy, but never removes the marker. Zebu therefore ignores a marker whose
+//! epoch is lower than `currentEpoch`.
 
 use zebu_proto::Epoch;
 
@@ -29,10 +29,12 @@ impl Store {
         }
     }
 
-    /// Returns whether this server lost its data, and then stopped before it had received a full copy from a leader.
-    /// The marker file `zebu.refilling` records this state. The marker is deleted and the result is `false` if the
-    /// server has since joined a later epoch, or if `is_vouched_for` is set. The caller sets that flag if
-    /// `db.autocreate` or the `initialize` file allows a new database.
+    /// Returns whether this server is still waiting for a leader to restore its lost data, according to the marker file
+    /// `zebu.refilling`.
+    ///
+    /// Deletes the marker and returns `false` if the server has since joined a later epoch. It also does so if the
+    /// operator allows a new database, through `db.autocreate` or the `initialize` file. The caller passes that
+    /// permission as `is_vouched_for`.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

@@ -180,8 +180,8 @@ impl Store {
         SnapshotWriter::create(self.shared.clone(), zxid)
     }
 
-    /// Reads the transactions after `base` up to `last`, which must have been flushed. This is safe while a
-    /// [`LogWriter`] is in use, because unfinished writes come after `last`.
+    /// Reads the transactions in the zxid range `(base, last]`. The whole range must already be flushed. This is safe
+    /// while a [`LogWriter`] is in use, because the writer only appends beyond that range.
     ///
     /// # Errors
     /// If the directory cannot be read.
@@ -245,7 +245,8 @@ impl Shared {
         trusted.insert(path.into());
     }
 
-    /// Returns whether this store has completely read or written the snapshot at `path`.
+    /// Returns whether the snapshot at `path` is known to be intact, because this store wrote it or has read all of it.
+    /// A purge need not verify such a snapshot again.
     pub(crate) fn trusts(&self, path: &Path) -> bool {
         let trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);
         trusted.contains(path)

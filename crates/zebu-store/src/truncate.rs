@@ -56,8 +56,9 @@ impl Store {
         Ok(last)
     }
 
-    /// Finds the newest undamaged snapshot without transactions after `to`. Returns its zxid, and the paths of the
-    /// snapshots that contain later transactions, newest first.
+    /// Chooses the snapshot to keep when the log is truncated to zxid `to`. This is the newest undamaged snapshot that
+    /// contains nothing beyond that zxid. Returns its zxid and the paths of the newer snapshots that must be deleted,
+    /// newest first.
     ///
     /// A Java server keeps applying transactions while it writes a snapshot, so the snapshot may include later
     /// transactions than its name suggests. Since release 3.9, a snapshot ends with the zxid of its last transaction.
@@ -88,9 +89,9 @@ impl Store {
         })
     }
 
-    /// Returns the last logged transaction at or before the truncation point `to`, and the first transaction after that
-    /// point. Only transactions newer than `base` are searched. `base` is the zxid of the snapshot being kept. It is
-    /// also returned as the first value if the search finds no transaction at or before `to`.
+    /// Finds the logged transactions on either side of the truncation point `to`. Returns the last zxid to keep, and
+    /// the first zxid to remove, if any. The search starts after `base`, the zxid of the snapshot being kept. If the
+    /// search finds no transaction to keep, the last zxid to keep is `base`.
     fn around(&self, to: Zxid, base: Zxid) -> Result<(Zxid, Option<Zxid>), StoreError> {
         let mut log = self.log_after(base)?;
         let mut last = base;

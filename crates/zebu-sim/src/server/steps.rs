@@ -84,13 +84,14 @@ pub(crate) enum Step {
         config: ConfigVersion,
         is_leader: bool,
     },
-    /// A leader has announced to a learner that its history up to `last` is committed.
+    /// A leader has sent `UPTODATE` to a learner. This means that the leader's history is committed up to zxid `last`.
     HistoryAgreed {
         epoch: Epoch,
         last: Zxid,
         state: u64,
     },
-    /// The server has acknowledged all transactions up to `last`, so they must be durable.
+    /// The server has acknowledged all transactions up to zxid `last`. The simulator records this, so that it can later
+    /// check that none of them was lost.
     Acknowledged {
         accepted: Epoch,
         current: Epoch,

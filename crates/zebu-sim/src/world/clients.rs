@@ -769,7 +769,8 @@ impl World {
         Ok(())
     }
 
-    /// Called when the leader expires a session. Without faults, a session may expire only if its client was silent.
+    /// Checks that the leader did not expire a session too early (invariant I8). The client must have been silent for
+    /// the whole session timeout. The check applies only during periods with no injected faults.
     pub(super) fn session_expired(&self, session: SessionId) -> Result<(), String> {
         let Some(steady) = self.steady_since else { return Ok(()) };
         let Some(client) = self.clients.iter().find(|client| client.session == session) else {

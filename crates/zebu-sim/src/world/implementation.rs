@@ -40,15 +40,16 @@ pub(super) struct Private {
     /// A tree that the server has received from the leader but has not finished saving. Used for
     /// [`Bug::InstallCompletedLate`].
     pub(super) interrupted: Option<Dump>,
-    /// The snapshot that is hidden from Java servers ([`Bug::SnapshotOfOneProgram`]).
+    /// Path of the snapshot affected by [`Bug::SnapshotOfOneProgram`]. That injected bug imitates a snapshot whose file
+    /// name only zebu recognizes. The simulator empties this file while a Java server runs, and restores it for zebu.
     pub(super) snapshot: Option<PathBuf>,
 }
 
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // When zebu finishes saving a tree, it drops any earlier tree whose saving was interrupted. A Java server knows
-        // nothing about that earlier tree, so it does not drop it.
+        // The new tree supersedes any half-saved tree in `interrupted`, so zebu discards the half-saved one. A Java
+        // server does not know that the half-saved tree exists, and leaves it in place.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
@@ -121,8 +122,9 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // The server is running zebu, so let power failures lose any unsynced sector. (For a Java server, they lose
-            // only the end of a file.) This is safe to enable now, because zebu's recovery has synced the log.
+            // Zebu is running, so switch to the harsher kind of power failure, in which any unsynced sector can be
+            // lost. Under a Java server, only the end of a file can be lost. The switch is safe now, because zebu
+            // synced the log during recovery.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -211,8 +213,8 @@ impl World {
     }
 }
 
-/// Removes the incompletely written end of a log file, which Java does not read. Returns the path, the original
-/// contents and the trimmed contents, or `None` if there was nothing to remove.
+/// Trims a partial write from the end of a log file, because a Java server would ignore those bytes. Returns the path,
+/// the original contents and the trimmed contents. Returns `None` if there was nothing to trim.
 fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)> {
     let torn = disk.contents(&path)?;
     let cut = torn[..java::end_of_log(&torn)].to_vec();
@@ -266,9 +268,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // These files are hidden while the simulated Java server runs, but `zebu.refilling` must stay visible. The
-    // simulator implements the Java server with zebu's protocol code, which needs that marker file to recover lost data
-    // from the leader.
+    // Leave out `zebu.refilling`, because the caller hides every returned file from the simulated Java server. That
+    // server actually runs zebu's protocol code, which needs this marker file to recover lost data from the leader.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

@@ -126,7 +126,8 @@ impl World {
         }
     }
 
-    /// Returns the faults and unusual behaviour to enable in the servers' protocol code.
+    /// Returns this run's fault injection settings for the servers' protocol code. Some settings inject bugs. Others
+    /// trigger rare but valid behaviour, such as an early leadership handover.
     pub(super) fn faults(&self) -> Faults {
         let plan = self.plan;
         let truncates = matches!(

@@ -10,8 +10,8 @@ use zebu_zab::Members;
 
 use super::*;
 
-/// Returns the text after `server.N=` in a server's line of the ensemble configuration. `place` selects a set of port
-/// numbers: 0 gives the server's usual ports, and 1 moves it to other ports.
+/// Formats a server's address and role for the ensemble configuration, such as `127.0.0.1:2001:3001:participant;4001`.
+/// With `place` 0, the server gets its usual ports. With `place` 1, it gets alternative ports.
 pub(super) fn line(sid: Sid, place: u64, role: Role) -> String {
     let role = match role {
         Role::Participant => "participant",
@@ -100,13 +100,15 @@ impl World {
 
     // Invariants.
 
-    /// Checks that a newly started server knows the newest configuration in its log (invariant I10). Otherwise, it
-    /// could become leader and commit that configuration without a quorum of the configuration's members.
+    /// Checks that a newly started server is aware of the last membership change in its log (invariant I10). An unaware
+    /// server would count votes using the old membership. As leader, it could then commit the change without a quorum
+    /// of the new members.
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
         let (members, logged) = (process.member.peer().members(), process.tree().config_version());
-        // A server that has never been a member keeps its original files, and does not vote.
+        // Skip a server that has never been a member. It still has its initial configuration (version 0), and does not
+        // vote.
         if members.committed().version != ConfigVersion(0) && members.last_seen().version < logged {
             let (sid, known) = (server.sid, describe(members));
             let what = format!("server {sid} has list {logged} in its log, but knows only {known} (I10)");
@@ -134,8 +136,8 @@ impl World {
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // A leader can be replaced before it learns that a quorum has saved a configuration. The old leader is
-            // still allowed to activate that configuration, provided that the new leader has already committed it.
+            // This is not a new configuration. A deposed leader may activate a configuration late, after its successor
+            // has already done so. That is harmless. It is a violation only if this configuration never took effect.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {

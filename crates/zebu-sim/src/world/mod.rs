@@ -76,11 +76,12 @@ struct Server {
     stalled_until: u64,
     /// The disk is nearly full until this time.
     low_until: u64,
-    /// How far the server's clocks are ahead of simulation time, in milliseconds.
+    /// How far the server's monotonic clock is ahead of simulation time, in milliseconds.
     clock_ahead: u64,
-    /// Additional wall clock offset. Negative if the wall clock was set back.
+    /// Sum of all adjustments to the server's wall clock, in milliseconds. Negative if the clock was set back overall.
     wall_ahead: i64,
-    /// Whether the server has had complete data at some point. A server needs complete data to vote.
+    /// Whether the server has ever started with a data directory that allowed it to vote. An empty directory allows
+    /// this only when a new ensemble is being set up.
     was_trusted: bool,
     /// Whether the server was removed permanently.
     is_gone: bool,

@@ -43,8 +43,8 @@ pub(super) struct Queue<E> {
     lanes: [VecDeque<Key>; u64::BITS as usize],
     /// Bit `n` is set if lane `n` is not empty.
     occupied: u64,
-    /// Start of the time window that the per-millisecond queues cover. Advances to an event's due time when the event
-    /// is removed, and never moves back.
+    /// The first millisecond that `lanes` covers. Removing an event from the queue advances this value to the event's
+    /// due time. The value never decreases.
     earliest: u64,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<E>>,

@@ -15,7 +15,7 @@ const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
 /// handover and the election that follows.
 const REST_MS: u64 = 5000;
 
-/// When the latest write and the latest leader change happened.
+/// Timestamps of the most recent successful write and the most recent leader change.
 #[derive(Default)]
 pub(super) struct Room {
     /// When the latest successful write was sent.

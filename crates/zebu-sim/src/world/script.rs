@@ -348,7 +348,7 @@ impl Ensemble {
         self.world.servers[index].kept = Rc::new(RefCell::new(Kept::new(Arc::new(list))));
     }
 
-    /// Returns whether a server is running and serves clients.
+    /// Returns whether a server is up and serving clients.
     #[must_use]
     pub fn serves(&self, index: usize) -> bool {
         let process = self.world.servers[index].process.as_ref();

@@ -49,8 +49,8 @@ impl World {
         Some(conn)
     }
 
-    /// Returns the time from now until a message arrives, in milliseconds. The message will be sent in `ms`
-    /// milliseconds. `end` is the receiver: 0 for the server, 1 for the client.
+    /// Chooses a message's delivery time, and returns it in milliseconds from now. The result is the sender's delay,
+    /// `ms`, plus the network delay. `end` identifies the receiver: 0 for the server, 1 for the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
         let at = self.now + ms + self.random.between(1, 6);
         let line = self.lines.get_mut(&conn)?;

@@ -293,9 +293,9 @@ impl World {
                     self.checker.serves(sid, last, state)
                 }
             }
-            // A leader that has just removed itself from the ensemble does not serve clients, but its history is
-            // committed. Report this leader to the checker anyway, because its followers may serve clients until it
-            // stops.
+            // The checker normally learns of a leader when that leader starts serving clients. A leader that has just
+            // removed itself from the ensemble never starts serving. Its followers may still serve its committed
+            // history, so register the leader here.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
                 self.checker.established(epoch, sid, last, state)
             }
@@ -347,8 +347,9 @@ impl World {
         })
     }
 
-    /// Reads a learner's missing transactions from the log. If the read may be declined, the simulator declines it half
-    /// of the time at random, as if there were too many transactions to send.
+    /// Reads the transactions that a learner is missing from the leader's log. If `read.may_be_declined` is set, there
+    /// is a 50% chance that the simulator pretends there are too many to send. The learner then gets a snapshot
+    /// instead.
     pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
         let is_too_much = read.may_be_declined && self.random.once_in(2);
         let is_long = self.random.once_in(2);

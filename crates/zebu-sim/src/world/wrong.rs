@@ -15,10 +15,9 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// State for `Bug::RegisteredLate`, which makes a leader briefly drop new transactions for a learner that it has
-    /// begun to synchronize. The first value is the number of the simulator step (`World::acts`) that began the
-    /// synchronization. Packets from that step are delivered. Transactions from later steps are dropped until the time
-    /// in the second value.
+    /// Used by `Bug::RegisteredLate`: just after a leader starts to synchronize a learner, it briefly fails to forward
+    /// new transactions. Holds `(step, deadline)`. `step` is the simulator step (`World::acts`) that started the
+    /// synchronization. Transactions sent in later steps are dropped until `deadline`.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -29,7 +28,8 @@ pub(super) struct WrongLink {
 }
 
 impl World {
-    /// Returns whether the leader sends this packet. An injected fault may suppress or replace the packet.
+    /// Applies the injected fault, if any, to a packet that the leader is about to send. The fault may modify `packet`
+    /// in place. Returns `false` if the packet must be dropped.
     pub(super) fn filter_to_learner(&mut self, side: Side, id: LearnerId, packet: &mut Packet) -> bool {
         let bug = self.plan.bug;
         let cuts_at_epoch_starts = self.cuts_at_epoch_starts || bug == Some(Bug::FirstRecordSurvivesTruncation);
@@ -98,9 +98,9 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The faulty leader treats a learner's first ack as the ack for `NEWLEADER`. That is wrong if the
-                    // first ack is for a transaction, which has a nonzero zxid counter. The leader then no longer
-                    // expects the real `NEWLEADER` ack, so drop that ack when it arrives.
+                    // The injected bug: the leader assumes that a learner's first ack is for `NEWLEADER`. A nonzero
+                    // zxid counter shows that the ack was really for a transaction. In that case, set a flag so that
+                    // the real `NEWLEADER` ack is dropped later.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
                 return zxid.counter() != 0 || !link.wrong.is_history_over;

@@ -293,10 +293,10 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
-/// A server with a wiped disk must not count toward the quorum that accepts a new epoch. Here, `wiped` accepts a high
-/// epoch from `candidate`, which crashes before it can lead. `wiped` then loses its disk and forgets that epoch. If
-/// `wiped` counted, the next leader could start a lower epoch, and `candidate` could later beat that leader in an
-/// election.
+/// A server whose disk was wiped must not count toward the quorum that accepts a new epoch. In this scenario, a server
+/// accepts a high epoch from a candidate, and the candidate crashes before it can lead. The server's disk is then
+/// wiped, so it forgets the epoch. If this server counted, the next leader could start a lower epoch, and later lose an
+/// election to the crashed candidate.
 #[test]
 fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -319,9 +319,9 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             [follower, leader]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
-            // Of the running servers, only `witness` remembers the last epoch that `candidate` proposed. Let `witness`
-            // help elect `leader`. Then drop all messages from `witness` to `leader`, so that `leader` never learns of
-            // that epoch.
+            // Keep the next leader from learning of the crashed candidate's high epoch. Only one running server,
+            // `witness`, still remembers that epoch. Let it vote in the election, and then block its messages to the
+            // winner.
             until_elected(&mut ensemble, leader)?;
             ensemble.block(witness, leader);
             ensemble.start(wiped)?;
@@ -349,8 +349,9 @@ fn until_elected(ensemble: &mut Ensemble, index: usize) -> Result<(), Violation>
     Ok(())
 }
 
-/// A server follows a new leader, and then forgets this because its disk is wiped. It crashes while recovering its
-/// data. It must not then help the previous leader commit proposals that the new leader had discarded.
+/// A server whose disk was wiped must not vote until it has received all the data again. In this scenario, a new leader
+/// discards the old leader's uncommitted proposals. One follower then has its disk wiped, and crashes while fetching
+/// the data. If that follower voted, it could help the old leader commit the discarded proposals.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
     let scenario = |seed: u64, plan: Plan| {

@@ -24,7 +24,8 @@ fn two_servers_with_one_id() {
     });
 }
 
-/// A server starts with another server's files, which contain the whole history. No data is lost.
+/// A follower's data directory is replaced with a copy of another server's. The copy is up to date, so the ensemble
+/// must not lose any data.
 #[test]
 fn a_server_with_the_files_of_another_one() {
     for of_leader in [false, true] {

@@ -134,7 +134,7 @@ fn acknowledgements_come_before_that_of_newleader() {
         ensemble.start(back)?;
         write(&mut ensemble, leader, 6)?;
         ensemble.run_for(1500)?;
-        // From now on, there is no quorum without this follower.
+        // Crash the other follower, so that the leader needs the restarted follower for a quorum.
         ensemble.crash((leader + 2) % 3, false);
         let before = ensemble.acknowledged();
         write(&mut ensemble, leader, 3)?;

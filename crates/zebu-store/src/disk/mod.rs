@@ -77,8 +77,8 @@ pub trait Disk: Debug + Send + Sync {
     /// [`io::ErrorKind::WouldBlock`] if another process, or another store in this process, holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>>;
 
-    /// Advises the operating system to evict a file from the page cache. The file's contents do not change, so errors
-    /// are ignored.
+    /// Advises the operating system to evict a file from the page cache. This is only an optimization, so errors are
+    /// ignored.
     fn evict(&self, _path: &Path) {}
 }
 

@@ -75,9 +75,10 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // Zebu writes a trailer after each batch of records, but a power failure can lose that trailer.
-        // `zebu.newest-log` then still shows that zebu wrote the file. The reader needs this evidence to accept
-        // unwritten sectors between records as an interrupted write. Otherwise it reports them as damage.
+        // A power failure can leave unwritten sectors between records. The reader tolerates such gaps only in a file
+        // that zebu wrote, and reports them as damage in any other file. Zebu's trailer after each batch normally
+        // identifies its files, but the trailer can be lost too. So also read `zebu.newest-log`, which names the last
+        // log file that zebu created.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,

@@ -16,9 +16,10 @@
 //! | int: Adler-32 of the two longs | 4 |
 //! | end mark, never zero | 1 |
 //!
-//! If the last batch has its mark, recovery fails on damage before that batch, but attributes a gap inside the batch to
-//! the crash. If a file should have a mark (`newest.rs`) but does not, the mark itself was lost in the gap. Files
-//! written by a Java server have no marks, so a gap in them is always an error.
+//! Recovery blames a gap inside the last batch on the crash, and fails on damage before that batch. The power failure
+//! can also lose the mark itself. The file `zebu.newest-log` then shows that zebu wrote the log file, so recovery still
+//! treats the gap as an interrupted write (see `newest.rs`). Files written by a Java server have no marks, so a gap in
+//! them is always an error.
 
 use super::END_MARK;
 use crate::disk::SECTOR_BYTES;
@@ -35,7 +36,7 @@ pub(super) struct Mark {
     /// Offset at which the batch before this flush mark begins. All earlier bytes had already been synced when the
     /// batch was written.
     pub(super) batch_start: u64,
-    /// End of the last record, which is also the start of the mark.
+    /// Offset at which the batch's last record ends and this flush mark begins.
     pub(super) end: u64,
 }
 

@@ -2,12 +2,13 @@
 
 use zebu_proto::Zxid;
 
-/// The points at which the log must roll over to a new file. There is one after each snapshot, so that old files can be
+/// Tracks when the log must roll over to a new file. The log rolls over after each snapshot, so that old files can be
 /// deleted.
 ///
-/// On a slow disk, the log can lag behind a snapshot. Transactions already in the snapshot must still go into the old
-/// log file. If a new file began with one of them, the store would assume that the snapshot covers that whole file, and
-/// would not notice at startup if the file were missing.
+/// On a slow disk, the log can lag behind a snapshot. The rollover must then wait until the log has caught up. For
+/// example, after a snapshot at zxid 100, the new file must not start before zxid 101. Recovery tolerates a missing log
+/// file if the snapshot contains that file's first transaction. So if the file started at zxid 99, its loss would go
+/// unnoticed.
 #[derive(Debug, Default)]
 pub struct LogRolls {
     /// Pending rollovers. Each entry is the last zxid of a snapshot, and the new log file must start after that zxid.

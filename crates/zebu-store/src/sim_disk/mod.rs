@@ -67,8 +67,8 @@ impl SimDisk {
         self.state().tear = tear;
     }
 
-    /// Schedules `fault` for one disk operation. `operation` is the index of that operation, as counted by
-    /// [`SimDisk::operations`].
+    /// Schedules `fault` for the disk operation with the given index. For example, pass the current value of
+    /// [`SimDisk::operations`] to make the next write or sync fail.
     pub fn fail_at(&self, operation: u64, fault: Fault) {
         self.state().planned = Some((operation, fault));
     }

@@ -338,8 +338,9 @@ impl State {
         let inode = *self.names.entry(path.into()).or_insert(self.next_inode);
         self.next_inode = self.next_inode.max(inode + 1);
         if self.durable_names.get(path.as_os_str()) != Some(&inode) {
-            // The file may have been renamed, so make all pending creations, renames and removals durable. If only the
-            // new name were durable, the file would have both names after a crash.
+            // The file's name is not durable yet, possibly because of an unsynced rename. Making only the new name
+            // durable would leave the file with both names after a crash. So make all pending directory changes
+            // durable.
             self.keep_names(u64::MAX, |_| true);
             self.durable_names.insert(path.into(), inode);
         }

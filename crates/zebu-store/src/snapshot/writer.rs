@@ -119,8 +119,10 @@ impl SnapshotWriter {
     /// Used when a server receives its state from a leader. The server's old files belong to a different history, which
     /// new transactions must never extend (ZOOKEEPER-2846).
     ///
-    /// After a crash, the directory holds either the old history or the new state. If the new state survives,
-    /// [`crate::EpochFile::Current`] is at least the snapshot's epoch. Installing a snapshot never lowers it.
+    /// After a crash, the directory holds either the old history or the new snapshot.
+    ///
+    /// If the snapshot is from a later epoch than [`crate::EpochFile::Current`], the stored epoch is raised to match.
+    /// This holds even after a crash, provided that the snapshot survives. The stored epoch is never lowered.
     ///
     /// No [`crate::LogWriter`] may exist during this call.
     ///

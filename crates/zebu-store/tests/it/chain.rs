@@ -31,8 +31,8 @@ fn a_missing_file_at_the_end_is_refused() {
         bench
     };
     let bench = written();
-    // An epoch change alone does not excuse a missing log file. Here the server joins epoch 3 and logs nothing more.
-    // `log.6` is still the newest log file, so recovery must notice when it is deleted.
+    // Recovery must notice a missing log file even after an epoch change. The server joins epoch 3 but logs nothing in
+    // it, so the second file written above, `log.6`, is still the newest.
     let store = bench.open();
     store.write_epoch(EpochFile::Accepted, Epoch(3)).unwrap();
     store.write_epoch(EpochFile::Current, Epoch(3)).unwrap();
@@ -134,8 +134,9 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
     }
 }
 
-/// A snapshot taken at the start of an epoch (zxid counter 0) may have come from a leader. It may therefore contain
-/// transactions from the previous epoch that are not in any local log file.
+/// A snapshot from the start of an epoch (zxid counter 0) may have come from a leader. A leader sends a snapshot in
+/// place of the transactions that a server missed, so those transactions never reach the local log. If such a snapshot
+/// is damaged, recovery must fail unless the log is known to have no gap.
 #[test]
 fn a_damaged_snapshot_from_the_start_of_an_epoch_is_missed_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
@@ -191,8 +192,8 @@ fn a_failure_that_repeats_the_previous_zxid_is_skipped() {
         "log.1",
         &log_bytes(&[txn(1, 9), failure(1), failure(1), failure(2), failure(2), txn(3, 9)]),
     );
-    // A failure record can also be the first record of a log file. This happens if a Java server cannot decode the
-    // first request that it receives after a restart.
+    // A log file can also begin with an error transaction that repeats the previous zxid. A Java server writes one if
+    // it cannot decode the first request after a restart.
     bench.put("log.3", &log_bytes(&[failure(3), txn(4, 9)]));
     assert_eq!(bench.recover().unwrap().0.zxids(), [1, 2, 3, 4]);
     let store = bench.open();
@@ -439,8 +440,8 @@ fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
             bench.put(&name, &vec![1; len]);
         }
         bench.change(&name, |bytes| bytes.truncate(len / 2));
-        // `currentEpoch` has reached the snapshot's epoch, so the server had acknowledged this snapshot to its leader.
-        // The truncated file therefore means lost data, and recovery must fail.
+        // A server sets `currentEpoch` to the snapshot's epoch only after it has saved the whole snapshot. So this
+        // snapshot was once complete and has since lost data. Recovery must fail.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
         // A new Java member was interrupted while receiving this snapshot from its leader. The member's initial
@@ -549,8 +550,8 @@ fn an_empty_directory_is_trusted_only_as_configured() {
     assert!(trusted());
     // The `initialize` marker file takes effect only once.
     assert!(!trusted());
-    // Startup removes the `initialize` marker even if there is data, so the server will not vote if it later loses that
-    // data.
+    // Startup removes the `initialize` marker even if there is data. If the data were later lost, a leftover marker
+    // would let the server vote with an empty database.
     bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
     write_snapshot(&bench.open(), 0, 3, Sections::default());
     assert!(trusted());

@@ -29,8 +29,8 @@ struct Promised {
     current: u32,
 }
 
-/// Returns a transaction's record. The contents depend only on the zxid, because a transaction that survived a crash
-/// may be appended again.
+/// Returns a transaction's record. The contents depend only on the zxid, so the test can check any recovered record
+/// without knowing which server run wrote it.
 fn body(zxid: i64) -> Vec<u8> {
     txn(zxid, Dice::new(zxid.cast_unsigned()).below(1500))
 }
@@ -57,7 +57,8 @@ fn run_server(disk: &SimDisk, promised: &mut Promised, dice: &mut Dice, batches:
     assert!(recovered.damaged_snapshots.is_empty(), "{recovered:?}");
     let expected: Vec<_> = (base + 1..=last).map(|zxid| (Zxid(zxid), body(zxid))).collect();
     assert!(seen.txns == expected, "other transactions than were logged");
-    // Recovered transactions count as acknowledged, because this server may send them to other servers.
+    // From now on, every recovered transaction must survive a crash, even if it was never flushed. A real server could
+    // already have passed it on to other servers.
     promised.flushed = last;
     promised.appended = last;
     let epochs = store.load_epochs(recovered.last_zxid)?;

@@ -272,8 +272,8 @@ fn a_partial_write_of_a_java_server_with_a_full_disk_is_skipped() {
                     let offset = start(before + whole + 1);
                     assert_eq!(cut.offset, offset as u64, "{place}");
                     let kept = bench.disk.contents(cut.kept.as_deref().unwrap()).unwrap();
-                    // The partial write may include complete records, which the repeated write duplicates. Recovery
-                    // removes the duplicates too.
+                    // After the partial write, the Java server wrote its whole buffer again. Recovery removes the
+                    // entire first attempt, including any complete records in it.
                     assert_eq!(kept.len(), room, "{place}");
                 }
                 more => panic!("{place}: {more:?}"),

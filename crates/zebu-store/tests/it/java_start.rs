@@ -98,9 +98,9 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The learner saves each epoch before it logs that epoch's transactions. `currentEpoch` must therefore
-            // match the last transaction, unless the interruption came between these two steps. It must never reach 7,
-            // the new leader's epoch.
+            // The learner saves each epoch before it logs that epoch's transactions. After a crash, `currentEpoch`
+            // normally equals the epoch of the last transaction. It may be ahead if the crash came between those two
+            // steps. It must never reach 7, the new leader's epoch.
             is_valid: |state| {
                 let epoch = state.last.epoch();
                 let has_begun = epoch == state.current;
@@ -171,8 +171,8 @@ fn java_zookeeper_and_zebu_recover_the_same_state_after_a_crash() {
     }
 }
 
-/// A Java server writes a leader's tree to a temporary file. If interrupted, it loads the tree from that file at the
-/// next startup.
+/// A crash can leave a complete snapshot under a temporary file name. Java ZooKeeper loads such a snapshot at the next
+/// startup, so zebu must load it too.
 #[test]
 fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     for ending in ["tmp", "zebu-tmp", "zebu-install"] {
@@ -182,7 +182,7 @@ fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
         write_snapshot(&store, newer, 3, Sections::default());
         let path = Path::new("/zebu/version-2").join(format!("snapshot.{newer:x}"));
         disk.rename(&path, &path.with_added_extension(ending)).unwrap();
-        // A Java server has loaded the snapshot and appended transactions.
+        // Imitate a Java server that starts from this snapshot and logs more transactions.
         append(&store, Zxid(newer), &[(5, 5..=9)]).unwrap();
         let (_, java) = java_start(&disk, options).unwrap();
         assert_eq!(java.last, Zxid(5 * EPOCH + 9));

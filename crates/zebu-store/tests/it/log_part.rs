@@ -51,8 +51,9 @@ fn an_incomplete_part_is_not_returned() {
     assert_eq!(part(&bench, 5, 9, u64::MAX), None, "a gap");
 }
 
-/// A Java server received its leader's tree, and then appended to either its old log or a new one. The snapshot of that
-/// tree may have been purged.
+/// The store must not return a range that crosses an epoch change in a log written by a Java server. Transactions may
+/// be missing there, because the server may have caught up from a leader's snapshot. The log does not show this,
+/// whether or not a new file begins, and the snapshot may have been purged.
 #[test]
 fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     let one_file = Bench::new();

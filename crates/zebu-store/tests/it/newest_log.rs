@@ -13,7 +13,8 @@ fn open(disk: &SimDisk) -> Store {
     Store::open(Arc::new(disk.clone()), StoreOptions::new("/zebu")).unwrap()
 }
 
-/// Creates a server that has accepted epoch 1 and acknowledged transaction 1, and then deletes its log file.
+/// Returns a disk whose only log file has been deleted. Before the deletion, the server had accepted epoch 1 and
+/// flushed transaction 1.
 fn without_log() -> SimDisk {
     let disk = SimDisk::new(1);
     let store = open(&disk);
@@ -67,7 +68,7 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     disk.damage(Path::new("/moved/version-2/log.1"), |bytes| *bytes = log);
     assert_eq!(recover(&open("/moved")).unwrap().1.last_zxid, Zxid(5));
 
-    // Once a newer snapshot contains all the transactions in the log, the log is no longer needed.
+    // The server can start without the log once a snapshot covers every logged transaction.
     write_snapshot(&open("/logs"), 5, 3, Sections::default());
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }
@@ -122,8 +123,9 @@ fn a_full_disk_of_the_snapshots_does_not_stop_the_log() {
     assert!(survived >= 3, "the note is created, written and synced: {survived}");
 }
 
-/// A Java server saves a leader's epoch in `acceptedEpoch` before it truncates its log at that leader's request, and
-/// truncation can delete whole files. If `acceptedEpoch` has changed, a missing log file is therefore not an error.
+/// A missing log file is not an error if a Java server has changed `acceptedEpoch` since zebu last ran. The change
+/// means that the Java server contacted a new leader. That leader may have ordered a log truncation, which can delete
+/// whole files.
 #[test]
 fn a_log_file_removed_by_a_java_server_is_not_required_in_later_epochs() {
     let disk = without_log();

@@ -265,8 +265,8 @@ fn names_of(store: &zebu_store::Store) -> (usize, usize) {
 /// transactions may be lost.
 #[test]
 fn installing_a_leaders_state_is_atomic() {
-    // The leader may lack this server's last transactions, so the leader's tree can have a lower zxid (12) than the
-    // data on disk.
+    // The local log ends at zxid 40. Try one tree that is older than that and one that is newer. A leader's tree can be
+    // older if the leader never received this server's most recent transactions.
     for zxid in [12, 2 * EPOCH + 3] {
         let mut has_ended = false;
         for fail_in in 0.. {

@@ -116,8 +116,8 @@ enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// Returns a sort key for events that have the same zxid. The deletion of the parent node comes first, and changes
-    /// to its children come next. Events that only observe the children come last.
+    /// Returns a sort key for events that have the same zxid. The deletion of the parent node comes first, followed by
+    /// changes to its children. Requests that change nothing come last: child listings and refused deletes.
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -136,9 +136,9 @@ struct Folder<'a> {
 }
 
 /// Compares each child list that a client read with the children known to exist at that zxid. An extra or missing child
-/// is not necessarily a violation, because an unanswered request may have created or deleted it. This function
-/// therefore only records the difference in `lives`. A later check of the child's own history decides whether it is a
-/// violation.
+/// is not necessarily a violation, because an unanswered request may have created or deleted it. So this function only
+/// adds the observation to that child's history, in the `lives` argument. A later check of that history decides whether
+/// it is a violation.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -306,8 +306,9 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks a reply which shows that `created` children have been created so far. That number must be at least the
-    /// number of known creates. It may be higher only if unanswered create requests can account for the difference.
+    /// Checks `created`, the total number of child creations that a reply implies. The total must be at least the
+    /// number of creations already known. It may be higher only if unanswered create requests can account for the
+    /// difference.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {
