@@ -16,7 +16,7 @@ mod status;
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{Args, FromArgMatches, Parser, Subcommand};
 
 /// The memory allocator. mimalloc is fast and wastes little memory on a server's workload, which consists of many
 /// long-lived allocations from several threads. Its `no_thp` feature turns off transparent huge pages. When they were
@@ -46,8 +46,19 @@ enum Command {
     Word(status::Word),
 }
 
+/// Parses the command line as `zebu serve`, without building the definitions of all the other commands. This shortens a
+/// server's startup. Returns `None` for other commands, help requests and errors, which need the full parser.
+fn parse_serve() -> Option<serve::Serve> {
+    let mut arguments = std::env::args_os().skip(1).peekable();
+    if arguments.peek()? != "serve" {
+        return None;
+    }
+    let parser = serve::Serve::augment_args(clap::Command::new("serve"));
+    serve::Serve::from_arg_matches(&parser.try_get_matches_from(arguments).ok()?).ok()
+}
+
 fn main() -> ExitCode {
-    match Cli::parse().command {
+    match parse_serve().map_or_else(|| Cli::parse().command, Command::Serve) {
         Command::Health(health) => health.run(),
         Command::Serve(serve) => serve.run(),
         Command::CheckConfig(check) => check.run(),

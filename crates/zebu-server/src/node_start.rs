@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 
-use zebu_store::StoreError;
+use zebu_store::{StoreError, UnsyncedDirs};
 
 use crate::events::ServerNode;
 use crate::log_thread::Log;
@@ -47,7 +47,7 @@ pub(crate) struct StartingAlone {
 }
 
 impl StartingAlone {
-    /// Starts the node thread, which calls [`prepare_disk`].
+    /// Starts the node thread, which calls [`prepare_disk`] and then syncs `dirs`.
     ///
     /// # Errors
     /// If the thread cannot be started.
@@ -55,11 +55,14 @@ impl StartingAlone {
         shared: &Arc<Shared>,
         node: ServerNode,
         needs_snapshot: bool,
+        dirs: UnsyncedDirs,
     ) -> io::Result<(JoinHandle<()>, Self)> {
         let ((report, prepared), (host, given)) = (channel(), channel::<ServerHost>());
         let of_thread = shared.clone();
         let thread = guarded(shared, "zebu-node", move || {
-            let result = prepare_disk(&of_thread, needs_snapshot);
+            // Sync the directories last. Syncing the initial snapshot usually makes them durable as a side effect, which
+            // leaves little work for their own sync.
+            let result = prepare_disk(&of_thread, needs_snapshot).and_then(|()| dirs.sync());
             let is_prepared = result.is_ok();
             // Sending fails only if startup has already failed for another reason.
             let _ = report.send(result);
@@ -76,7 +79,7 @@ impl StartingAlone {
     /// files. The node thread then starts serving.
     ///
     /// # Errors
-    /// Any error from [`prepare_disk`].
+    /// If [`prepare_disk`] fails, or the directories cannot be synced.
     pub(crate) fn finish(self, host: ServerHost) -> Result<(), StoreError> {
         // Ignore send and receive errors. They can only mean that the node thread has panicked, and that panic already
         // stops the server with an error.

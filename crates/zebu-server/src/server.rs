@@ -158,8 +158,8 @@ impl Server {
                 |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));
             let audit = shared.audit.clone().map(start_audit).transpose()?;
             if !is_distributed {
-                let (thread, starting) = StartingAlone::begin(&shared, node, needs_snapshot)?;
-                return Ok((audit, thread, None, Some((starting, dirs))));
+                let (thread, starting) = StartingAlone::begin(&shared, node, needs_snapshot, dirs)?;
+                return Ok((audit, thread, None, Some(starting)));
             }
             dirs.sync()?;
             let room = RoomThread::start(&shared)?;
@@ -196,8 +196,7 @@ impl Server {
         }
         let workers = worker::start(&server.shared, &server.console, ports)?;
         server.threads.lock().extend(workers);
-        if let Some((starting, dirs)) = starting {
-            dirs.sync()?;
+        if let Some(starting) = starting {
             *server.room.get_mut() = RoomThread::start(&server.shared)?;
             starting.finish(start_writers(&server.shared)?)?;
         }
