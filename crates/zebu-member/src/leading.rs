@@ -20,8 +20,8 @@ pub(crate) struct Leading {
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
     next_sync: u64,
-    /// The value of `Leader::membership_number` when the `Node` was last told about the ensemble's membership. A
-    /// different value means that the membership has changed.
+    /// The value of `Leader::membership_number` when the membership was last passed to the `Node`. If the number has
+    /// changed since then, so has the membership.
     pub(crate) known_membership: Option<u64>,
 }
 

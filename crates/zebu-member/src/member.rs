@@ -590,7 +590,7 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Gives up this server's role if its disk has fallen too far behind while the other servers keep committing.
+    /// Gives up this server's role if its disk cannot keep up with the transactions that the other servers commit.
     /// Transactions that are waiting to be logged stay in memory, and would eventually exhaust it. The server finishes
     /// writing its log before it rejoins the ensemble.
     fn watch_log(&mut self, out: &mut O) -> Result<(), Stopped> {

@@ -585,8 +585,8 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
 }
 
 /// A tree received from a leader may already include some effects of transactions that the learner has yet to apply.
-/// The learner therefore ignores digests until the leader tells it to start serving clients. It cannot simply wait for
-/// the first matching digest, because no digest ever matches if a transaction is missing.
+/// The learner therefore ignores digests until it starts serving clients. It cannot simply wait for the first matching
+/// digest, because no digest ever matches if a transaction is missing.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

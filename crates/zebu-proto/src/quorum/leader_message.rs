@@ -54,7 +54,7 @@ pub enum LeaderMessage<B> {
         /// The serialized transaction; see [`crate::txn`].
         txn: B,
     },
-    /// COMMIT: tells the learner to apply the oldest proposal that it has logged but not yet committed.
+    /// COMMIT: the oldest uncommitted proposal is now committed, so the learner may apply it.
     Commit {
         /// The proposal's zxid.
         zxid: Zxid,
@@ -87,7 +87,7 @@ pub enum LeaderMessage<B> {
         /// The last transaction that the leader has proposed.
         zxid: Zxid,
     },
-    /// REVALIDATE: tells the learner whether a session that it asked about is still valid.
+    /// REVALIDATE: the reply to a learner that asked whether a session is still valid.
     Revalidate {
         /// The session.
         session: SessionId,

@@ -247,7 +247,7 @@ async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>)
 
 /// Decides whether to keep an incoming connection. Of any two servers, the one with the larger id must open the
 /// connection. So if the peer's id is larger, passes the connection to the task that manages this peer. Otherwise,
-/// closes it and tells that task to connect back.
+/// closes it and asks that task to connect back.
 fn hand_over(
     port: &Arc<Inner>,
     message: InitialMessage,
