@@ -83,10 +83,7 @@ impl Client {
                 // handshake failed.
                 let _ = Paced::new(socket, portion_time).shutdown().await;
             }
-            Err(_late) => self
-                .port
-                .service
-                .refused(self.peer, "the TLS handshake was not complete in time"),
+            Err(_late) => self.port.service.refused(self.peer, "the TLS handshake timed out"),
         }
     }
 

@@ -184,7 +184,7 @@ impl Connections {
             Ok((id, ())) => id,
             Err(error) => {
                 if error.is_panic() {
-                    tracing::error!(%error, "answering an HTTP request has panicked; this is a bug in zebu");
+                    tracing::error!(%error, "an HTTP request handler panicked; this is a bug in zebu");
                 }
                 error.id()
             }

@@ -92,7 +92,7 @@ impl Keys {
         });
         if let Err(error) = started {
             // If the thread cannot be started, each user's keys are derived at first login.
-            tracing::debug!(%error, "no thread derives the keys of users");
+            tracing::debug!(%error, "cannot start the key derivation thread; each user's keys are derived at first login");
         }
         Ok(keys)
     }

@@ -166,7 +166,7 @@ impl DiskRoom {
                 dir = %place.dir.display(),
                 free_bytes = place.free(),
                 reserve_bytes = place.reserve(),
-                "the disk is nearly full: clients can read, but this server decides on no more writes until there is room (diskReserveInKb)"
+                "the disk is nearly full: clients can read, but writes are refused while this server is the leader or standalone, until space is freed (diskReserveInKb)"
             ),
             None if was_low => tracing::info!("the disk has room again: clients can write"),
             _ => {}

@@ -137,7 +137,7 @@ impl Port {
             // plain-text client starts that way.
             Ok(Ok(bytes)) => Some(looks_like_tls(&first[..bytes]).unwrap_or(true)),
             Err(_late) => {
-                tracing::debug!(%peer, "connection closed: no handshake in time");
+                tracing::debug!(%peer, "connection closed: the handshake timed out");
                 self.shared.stats.connections.sessionless_expired.add(1);
                 None
             }
@@ -167,7 +167,7 @@ impl Port {
                 self.refuse(peer, &cause);
                 return Err(Some(socket));
             }
-            None => self.refuse(peer, "the TLS handshake was not complete in time"),
+            None => self.refuse(peer, "the TLS handshake timed out"),
         }
         Err(None)
     }

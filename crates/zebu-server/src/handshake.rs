@@ -33,7 +33,7 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
     let len = match usize::try_from(i32::from_be_bytes(*first)) {
         Ok(len) if len <= CONNECT_BYTES_MAX.min(shared.frame_bytes_max) => len,
         _ if looks_like_tls(bytes) != Some(false) => {
-            let fault = "the client uses TLS, and this port takes plain text only";
+            let fault = "the client uses TLS, but this port accepts plain text only";
             shared.client_faults.refused(conn.peer, fault);
             return (0, Flow::Closed);
         }

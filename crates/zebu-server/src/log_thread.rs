@@ -136,7 +136,7 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
                 tracing::warn!(
                     elapsed_ms,
                     txns = batch.len(),
-                    "writing the transaction log took long; writes are waiting for the disk"
+                    "slow write to the transaction log; writes are waiting for the disk"
                 );
             }
             true

@@ -249,7 +249,7 @@ fn warn_after_pause(late_ms: u64) {
     if late_ms >= PAUSE_MS {
         tracing::warn!(
             late_ms,
-            "this process did not run: it was paused, or the machine slept or had no processor for it; servers and clients may have given it up meanwhile"
+            "this process did not run: it was paused or starved of CPU, or the machine was suspended; its connections to servers and clients may have timed out"
         );
     }
 }
@@ -261,14 +261,14 @@ fn warn_of_odd_nodes(tree: &Tree) {
     if hidden > 0 {
         tracing::error!(
             nodes = hidden,
-            "the tree has nodes with a time to live, but extendedTypesEnabled is off, or emulate353TTLNodes for nodes of release 3.5.3; they look like ephemeral nodes and do not expire. Turn the setting on, on all servers: Java servers without it delete these nodes"
+            "the tree has nodes with a time to live, but extendedTypesEnabled is off (or emulate353TTLNodes, for nodes created by release 3.5.3); they look like ephemeral nodes and do not expire. Enable the setting on all servers: Java servers without it delete these nodes"
         );
     }
     let closed = tree.nodes_with_unknown_acl();
     if closed > 0 {
         tracing::warn!(
             nodes = closed,
-            "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; a leader sends the ACLs again, a server alone has lost them"
+            "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; in an ensemble the leader resends the ACLs, but on a standalone server they are lost"
         );
     }
 }
@@ -458,7 +458,7 @@ impl ServerHost {
                 .begin(replica.tree_mut(), generation, [count, log_bytes], request)
         };
         if !is_begun {
-            tracing::warn!("two snapshots are still to be written; this one is left out");
+            tracing::warn!("snapshot skipped: two earlier snapshots are still pending");
         }
     }
 
@@ -480,7 +480,7 @@ impl ServerHost {
             expected = %format_args!("{:x}", last.expected),
             found = %format_args!("{:x}", last.found),
             divergences,
-            "the tree is not what the leader's was after the same transaction; stop this server, remove its version-2 folders, and start it again to get the leader's"
+            "the tree differs from the leader's at the same transaction; stop this server, remove its version-2 folders, and restart it to resync from the leader"
         );
     }
 }

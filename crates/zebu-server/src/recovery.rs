@@ -21,7 +21,7 @@ pub(crate) fn restore(
         log_divergence(store, first, replayed.divergences)?;
     }
     if replayed.is_fuzzy {
-        tracing::warn!(zxid = %recovered.last_zxid, "the snapshot was written while transactions were applied that the log does not have; a leader sends them again, a server alone has lost them");
+        tracing::warn!(zxid = %recovered.last_zxid, "the log lacks transactions that were applied while the snapshot was being written; in an ensemble the leader resends them, but on a standalone server they are lost");
     }
     Ok((tree, recovered, recent))
 }
@@ -35,7 +35,7 @@ fn log_divergence(store: &Store, first: Divergence, transactions: u64) -> Result
         expected = %format_args!("{:x}", first.expected),
         found = %format_args!("{:x}", first.found),
         transactions,
-        "the tree differs from the one that its log was written for, from this transaction on: something before it may be missing. In an ensemble whose other members are well, stop this server, empty its version-2 folders, and let the leader fill them; else compare with a copy"
+        "the tree differs from the digests in the log, starting at this transaction: earlier data may be missing. If the rest of the ensemble is healthy, stop this server, empty its version-2 folders, and restart it to resync from the leader; otherwise compare the data with a backup"
     );
     Ok(())
 }

@@ -363,7 +363,7 @@ impl Replies {
             self.shared.stats.requests.unanswered.add(unanswered);
         }
         for peer in self.hopeless.drain(..) {
-            tracing::warn!(%peer, "closed: the client does not take what is sent to it");
+            tracing::warn!(%peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
         }
         for at in 0..WRITTEN_AT_ONCE_MAX {
             // Alternate between the newest and the oldest connection with pending output. New replies then do not wait

@@ -40,7 +40,7 @@ pub fn log_threads() {
     let _reporting = activity::during(Activity::Report);
     let busy = activity::all();
     if busy.is_none() {
-        tracing::info!("the activity of the threads is unknown: held");
+        tracing::info!("cannot report thread activity: the thread list is locked");
     }
     let busy = busy.unwrap_or_default();
     let tasks = tasks();
@@ -153,7 +153,7 @@ pub(crate) fn log_server(shared: &Shared) {
         file,
         offset,
         bytes_since_start = shared.log_bytes.load(Ordering::Relaxed),
-        "transaction log, as far as it is durable"
+        "durable end of the transaction log"
     );
     tracing::info!(
         tree = lock_state(&shared.replica),

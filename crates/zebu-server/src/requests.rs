@@ -233,7 +233,7 @@ impl Turn<'_> {
             self.submit();
             self.count_received();
             self.log_refusal(
-                "the client sent a request before it proved an id that this server requires (enforce.auth.schemes, sessionRequireClientSASLAuth)",
+                "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth)",
             );
             self.refuse(frame.xid, ErrorCode::SessionClosedRequireSaslAuth);
             return (bytes.len(), Flow::Wait);

@@ -377,7 +377,7 @@ fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<Sn
     drop(writing);
     drop(taken);
     let Some(file) = written? else {
-        tracing::info!("snapshot abandoned: the server is stopping or has another tree now");
+        tracing::info!("snapshot abandoned: the server is stopping or its tree was replaced");
         return Ok(None);
     };
     let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);

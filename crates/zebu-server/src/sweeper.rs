@@ -159,7 +159,7 @@ fn report(peer: SocketAddr, fault: Fault) {
         Fault::Unfinished => {
             tracing::warn!(%peer, "connection closed: the client has stopped sending its request or reading its replies, and large requests of other clients wait for memory");
         }
-        Fault::NoSession => tracing::debug!(%peer, "connection closed: no session in time"),
+        Fault::NoSession => tracing::debug!(%peer, "connection closed: timed out before a session was established"),
         Fault::Silent => {
             tracing::info!(%peer, "connection closed: nothing has arrived from the client for longer than its session's timeout");
         }

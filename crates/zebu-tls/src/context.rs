@@ -300,7 +300,7 @@ impl TlsContext {
         };
         let mut misnamed = self.misnamed.lock();
         if misnamed.len() < MISNAMED_MAX && misnamed.insert(names.to_vec()) {
-            tracing::warn!(%error, "the certificate of the other side is for another name; it is accepted, since host names are not verified");
+            tracing::warn!(%error, "the peer's certificate does not match its host name; accepted because host names are not verified");
         }
     }
 
@@ -308,10 +308,10 @@ impl TlsContext {
         match Configs::load(&self.settings, self.purpose, self.points.as_ref()) {
             Ok(configs) => {
                 *self.configs.write() = Arc::new(configs);
-                tracing::info!("key and trusted certificates were read again, since their files have changed");
+                tracing::info!("reloaded the key and trusted certificates because their files changed");
             }
             Err(error) => {
-                tracing::error!(%error, "the files with key and trusted certificates have changed and cannot be used; new connections use the previous ones");
+                tracing::error!(%error, "the key store or trust store files have changed and cannot be used; new connections use the previous ones");
             }
         }
     }

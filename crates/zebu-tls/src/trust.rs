@@ -509,7 +509,7 @@ impl PeerCertificate {
         if mismatch == Mismatch::Refused {
             return Err(TlsError::OtherName { expected });
         }
-        tracing::warn!(%expected, "the certificate of the other side is for another name; it is accepted, since host names are not verified");
+        tracing::warn!(%expected, "the peer's certificate does not match its host name; accepted because host names are not verified");
         Ok(())
     }
 }

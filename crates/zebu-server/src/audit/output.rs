@@ -27,7 +27,7 @@ impl Output {
         let file = config.file.as_deref().and_then(|path| match AuditFile::open(path) {
             Ok(file) => Some(file),
             Err(error) => {
-                tracing::error!(file = %path.display(), %error, "the file for the audit log cannot be opened, so the server's log contains its lines; correct auditlog.file and log.dir, or remove auditlog.file");
+                tracing::error!(file = %path.display(), %error, "cannot open the audit log file, so audit events go to the server log; correct auditlog.file and log.dir, or remove auditlog.file");
                 None
             }
         });

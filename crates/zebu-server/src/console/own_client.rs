@@ -149,6 +149,6 @@ pub(super) fn encode_auth(scheme: &str, auth: &[u8], out: &mut Vec<u8>) {
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn lost(error: io::Error) -> Refusal {
-    tracing::debug!(%error, "a change by the console has lost its connection");
+    tracing::debug!(%error, "connection lost during a write from the console; the outcome is unknown");
     Refusal::unknown_outcome()
 }

@@ -56,7 +56,7 @@ impl KnownFaults {
         };
         if self.remember(address, fault, Instant::now()) {
             if is_server {
-                tracing::warn!(port, %address, "closed connections that begin with TLS, which this server does not accept between servers: from a member with sslQuorum=true, or a client that needs another port. portUnification=true accepts TLS beside plain text");
+                tracing::warn!(port, %address, "closed connections that begin with TLS, which this server does not accept between servers: from a member with sslQuorum=true, or a client that needs another port. portUnification=true accepts both TLS and plain text");
             } else {
                 tracing::info!(port, %address, "closed connections that send text: they are not from a ZooKeeper server, but from an HTTP check or a client that needs another port");
             }

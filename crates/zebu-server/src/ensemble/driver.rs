@@ -198,7 +198,7 @@ impl EnsembleDriver {
     }
 
     fn handle_election(&mut self, event: ElectionEvent) -> Result<(), Stopped> {
-        tracing::debug!(?event, "on the election port");
+        tracing::debug!(?event, "election port event");
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
             ElectionEvent::Notified { from, received } => member.notified(out, from, &received.message),
@@ -265,7 +265,7 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
         return;
     };
     link.measure(link.sid().and_then(|sid| stats.learner_queues.of(sid)));
-    tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in step with this server");
+    tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in sync with this server");
 }
 
 /// Implements the I/O that the ensemble protocol needs: writing to disk, talking to other servers, and saving the
@@ -521,7 +521,7 @@ impl Outside for ServerOutside {
         match LeaderConnection::open(self.shared(), &self.protection, routes, delay, connection) {
             Ok(connection) => self.links.leader_connection = Some(connection),
             Err(error) => {
-                tracing::error!(%error, "no thread for the connection to the leader");
+                tracing::error!(%error, "cannot start the thread for the connection to the leader");
                 let lost = PeerEvent::LeaderLost { connection };
                 self.shared().queue.push(NodeEvent::Peer(lost));
             }
@@ -571,7 +571,7 @@ impl Outside for ServerOutside {
         if link.sid().is_some() {
             tracing::warn!(sid = link.sid(), peer = %link.peer, why, "closed the connection of a learner");
         } else {
-            tracing::debug!(peer = %link.peer, why, "closed a connection to the quorum port that no server used");
+            tracing::debug!(peer = %link.peer, why, "closed an unidentified connection to the quorum port");
         }
         link.close();
     }
@@ -580,7 +580,7 @@ impl Outside for ServerOutside {
         if let Some(link) = &self.links.leader
             && !link.send(|out| message.encode(out))
         {
-            tracing::warn!(peer = %link.peer, "closed the connection to the leader: too much data waits to be sent to it");
+            tracing::warn!(peer = %link.peer, "closed the connection to the leader: too much unsent data is queued");
             link.close();
         }
     }

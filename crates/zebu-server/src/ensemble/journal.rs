@@ -70,16 +70,16 @@ impl Journal {
                 tracing::info!(version = %config.version, members, "a new list of servers is in force");
             }
             Event::UnreadableConfig { from: Some(sid), error } => {
-                tracing::warn!(%sid, %error, "ignored a list of servers from the election port that cannot be read");
+                tracing::warn!(%sid, %error, "ignored an unreadable list of servers received on the election port");
             }
             Event::UnreadableConfig { from: None, error } => {
                 tracing::error!(%error, "the leader sent a list of servers that cannot be read");
             }
             Event::ReconfigRefused(refusal) => {
-                tracing::warn!(error = ?refusal.error, why = refusal.why, "refused a change of the ensemble");
+                tracing::warn!(error = ?refusal.error, why = refusal.why, "refused a reconfiguration");
             }
             Event::UnexpectedAnswer => {
-                tracing::debug!("the leader answered a question that this server has not asked");
+                tracing::debug!("the leader sent a reply that matches no pending request");
             }
         }
     }
@@ -99,7 +99,7 @@ impl Journal {
             MemberRole::ReadOnly => {
                 tracing::warn!(
                     role = %ServerRole::ReadOnly,
-                    "no leader is found; serving clients that only read (readonlymode.enabled)"
+                    "no leader found; serving clients in read-only mode (readonlymode.enabled)"
                 );
             }
             MemberRole::Looking => self.unserved = Some(unserved),
@@ -130,11 +130,11 @@ impl Journal {
             );
         }
         let why = if peer.as_leader().is_some() {
-            "elected, but no quorum is in step with this server yet"
+            "elected, but no quorum is in sync with this server yet"
         } else if peer.as_learner().is_some() {
             "the leader has not brought this server up to date yet"
         } else {
-            "no leader is found"
+            "no leader found"
         };
         let members = peer.members();
         let connected = shared.reachable.lock().clone();
@@ -153,7 +153,7 @@ impl Journal {
 fn log_service(shared: &Shared, epoch: Epoch) {
     let role = shared.role();
     if role == ServerRole::Leader && !shared.config.ensemble.leader_serves {
-        tracing::info!(%role, %epoch, "clients are left to the other servers (leaderServes=no)");
+        tracing::info!(%role, %epoch, "this leader does not accept clients (leaderServes=no)");
     } else {
         tracing::info!(%role, %epoch, "serving clients");
     }

@@ -235,7 +235,10 @@ impl Task {
             link.room().await;
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(&mut buffer).await? == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the leader has closed it"));
+                return Err(io::Error::new(
+                    io::ErrorKind::UnexpectedEof,
+                    "the leader closed the connection",
+                ));
             }
         }
     }
@@ -258,8 +261,7 @@ impl Task {
             let end_bytes = loop {
                 let part = stream.decode(&buffer[at..]);
                 let Some((part, used)) = part.map_err(|error| {
-                    let what =
-                        format!("the tree that it sent cannot be read, {received} bytes from its start: {error}");
+                    let what = format!("cannot read the leader's tree after {received} bytes: {error}");
                     io::Error::new(io::ErrorKind::InvalidData, what)
                 })?
                 else {
@@ -269,7 +271,7 @@ impl Task {
                     SnapshotPart::Session { session, timeout_ms } => loader.session(session, timeout_ms),
                     SnapshotPart::Acl { key, list } => loader.acl(key, list),
                     SnapshotPart::Node(node) => loader.node(&node).map_err(|error| {
-                        let what = format!("the tree that it sent is none: {error}");
+                        let what = format!("the leader sent an invalid tree: {error}");
                         io::Error::new(io::ErrorKind::InvalidData, what)
                     })?,
                     SnapshotPart::End => break Some(used),
@@ -285,7 +287,7 @@ impl Task {
             }
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(buffer).await? == 0 {
-                let what = format!("the leader has closed it in the middle of a tree, {received} bytes from its start");
+                let what = format!("the leader closed the connection after sending {received} bytes of its tree");
                 return Err(io::Error::new(io::ErrorKind::ConnectionAborted, what));
             }
             link.moved();
@@ -294,7 +296,7 @@ impl Task {
         end.string(END_MARK);
         writer.write(&end).map_err(io::Error::other)?;
         let tree = loader.finish(zxid).map_err(|error| {
-            let what = format!("the tree that it sent is none: {error}");
+            let what = format!("the leader sent an invalid tree: {error}");
             io::Error::new(io::ErrorKind::InvalidData, what)
         })?;
         tracing::info!(%zxid, nodes = tree.node_count(), bytes = received, "the leader has sent its tree");

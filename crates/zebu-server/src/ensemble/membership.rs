@@ -73,7 +73,7 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
             }
         };
         if let Some(error) = error.filter(|_| !is_told) {
-            tracing::error!(%error, %address, "the client port stays where it was until its new address is known; it is looked up again every second");
+            tracing::error!(%error, %address, "cannot resolve the new address of the client port; keeping the old address and retrying every second");
             is_told = true;
         }
         tokio::time::sleep(LOOK_UP_AGAIN).await;

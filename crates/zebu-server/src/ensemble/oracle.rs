@@ -29,7 +29,7 @@ pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
         let mut report = |may_lead_alone| {
             if last != Some(may_lead_alone) {
                 last = Some(may_lead_alone);
-                tracing::info!(may_lead_alone, file = %path.display(), "the oracle has answered whether this server may go on without the other one");
+                tracing::info!(may_lead_alone, file = %path.display(), "read the oracle's decision on whether this server may lead alone");
                 let event = PeerEvent::OracleSaid { may_lead_alone };
                 shared.queue.push(NodeEvent::Peer(event));
             }

@@ -176,13 +176,13 @@ impl Listener {
         for error in &failures {
             match self.port {
                 _ if is_open => {
-                    tracing::warn!(%error, port = ?self.port, "the port could not be opened at all addresses; servers that know only the others cannot connect");
+                    tracing::warn!(%error, port = ?self.port, "the port could not be opened at all addresses; servers that use only the failed addresses cannot connect");
                 }
                 LearnerPort::Quorum => {
-                    tracing::error!(%error, "the quorum port cannot be opened: no server can follow this one. Another process may have it, or the address in this server's line is not this machine's (quorumListenOnAllIPs=true listens on all)");
+                    tracing::error!(%error, "the quorum port cannot be opened: no server can follow this one. The port may be in use, or the address in this server's server.N line is not local (quorumListenOnAllIPs=true listens on all addresses)");
                 }
                 LearnerPort::Observers => {
-                    tracing::error!(%error, "the port for observers cannot be opened (observerMasterPort): none can learn from this server, until it follows another leader. Another process may have the port");
+                    tracing::error!(%error, "the port for observers cannot be opened (observerMasterPort): observers cannot connect to this server until it follows another leader. The port may be in use");
                 }
             }
         }
@@ -199,7 +199,7 @@ impl Listener {
                 Ok((socket, peer)) => {
                     let peer = canonical(peer);
                     if let Err(error) = self.take(socket, peer, &closed) {
-                        tracing::warn!(%peer, %error, "refused on the quorum port");
+                        tracing::warn!(%peer, %error, "refused a connection to the quorum port");
                     }
                 }
                 Err(error) => {
@@ -227,7 +227,7 @@ impl Listener {
             }
             if callers.count >= CONNECTIONS_MAX {
                 return Err(io::Error::other(format!(
-                    "there are {CONNECTIONS_MAX} connections, which is too many"
+                    "the limit of {CONNECTIONS_MAX} connections has been reached"
                 )));
             }
             callers.count += 1;
@@ -332,7 +332,7 @@ impl Learner {
             why = self.read(&mut reading, &mut received) => self.log_end(why, &received),
             error = sending => self.log_end(Err(error), &received),
             () = link.overdue() => {
-                tracing::debug!(sid = link.sid(), %peer, "the learner takes nothing, or does not close its end; its connection is closed");
+                tracing::debug!(sid = link.sid(), %peer, "timed out waiting for a learner to read the remaining data and disconnect; connection closed");
             }
             () = self.caller.is_to_go.notified() => self.caller.log_silence(),
             () = self.close_with_port(closed) => {}
@@ -361,7 +361,7 @@ impl Learner {
         };
         match why {
             _ if !is_server => {
-                tracing::debug!(%peer, ?why, "a connection to the quorum port that no server used has ended")
+                tracing::debug!(%peer, ?why, "an unidentified connection to the quorum port has ended")
             }
             Err(error) if !is_closed(&error) => {
                 tracing::warn!(sid, %peer, %error, "the connection of a learner has failed");
@@ -449,7 +449,7 @@ pub(super) fn is_closed(error: &io::Error) -> bool {
 pub(super) fn invalid(error: zebu_proto::jute::DecodeError) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("it sent what is no packet: {error}"),
+        format!("received an invalid packet: {error}"),
     )
 }
 

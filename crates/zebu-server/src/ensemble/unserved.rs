@@ -71,7 +71,7 @@ pub(super) fn needed(members: &Members) -> String {
     let committed = quorum(members.committed());
     if members.is_changing() {
         let last_seen = quorum(members.last_seen());
-        return format!("{committed}, and {last_seen} in the list that is to come");
+        return format!("{committed}, and {last_seen} in the pending configuration");
     }
     committed
 }
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(needed(&Members::new(list(three))), "2 of 3");
         let four = list("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2\nversion=5");
         let changing = Members::dynamic(list(three), Some(four));
-        assert_eq!(needed(&changing), "2 of 3, and 3 of 4 in the list that is to come");
+        assert_eq!(needed(&changing), "2 of 3, and 3 of 4 in the pending configuration");
         let groups = list(&format!("{three}group.1=1:2\ngroup.2=3"));
         assert!(needed(&Members::new(groups)).contains("weight"));
     }

@@ -73,7 +73,7 @@ impl MetricsPorts {
         let ports = wanted.into_iter().filter_map(|(listen, protection)| match bind(listen, None) {
             Ok(listener) => Some((listener, protection)),
             Err(error) => {
-                tracing::error!(%error, "there are no metrics for Prometheus on this port; set metricsProvider.httpPort or metricsProvider.httpsPort to a free port, and restart the server");
+                tracing::error!(%error, "cannot open the Prometheus metrics port; set metricsProvider.httpPort or metricsProvider.httpsPort to a free port, and restart the server");
                 None
             }
         });

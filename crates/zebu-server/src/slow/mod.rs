@@ -273,7 +273,7 @@ impl SlowRequests {
     fn log_omitted(&self) {
         let omitted = self.count.saturating_sub(LINES_MAX);
         if omitted > 0 {
-            tracing::warn!(omitted, "there were more slow requests than are logged");
+            tracing::warn!(omitted, "some slow requests were omitted from the log");
         }
     }
 

@@ -65,7 +65,7 @@ impl Exporter {
                 thread: Some(thread),
             }),
             Err(error) => {
-                tracing::warn!(%error, "no spans are exported: their thread cannot be started");
+                tracing::warn!(%error, "span export is disabled: cannot start the exporter thread");
                 None
             }
         }
@@ -97,7 +97,7 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return tracing::warn!(%error, "no spans are exported"),
+        Err(error) => return tracing::warn!(%error, "span export is disabled: cannot start the exporter's runtime"),
     };
     let mut random = Random::new(random_seed());
     let mut last_report = None;

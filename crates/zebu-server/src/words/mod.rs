@@ -160,7 +160,7 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
         () = until_closed(conn) => None,
     };
     let Some(answer) = answer else { return };
-    tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "word answered");
+    tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "answered a four-letter word");
     shared.stats.sent.add(1);
     // Copy a long reply to the outbox in chunks, to avoid holding two full copies in memory.
     for piece in answer.as_bytes().chunks(PIECE_BYTES) {

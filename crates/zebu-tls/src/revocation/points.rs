@@ -71,10 +71,7 @@ impl Points {
                 continue;
             }
             if known.len() >= POINTS_MAX {
-                tracing::warn!(
-                    url,
-                    "too many distribution points of revocation lists; this one is not used"
-                );
+                tracing::warn!(url, "too many CRL distribution points; ignoring this one");
                 return;
             }
             let point = Point {

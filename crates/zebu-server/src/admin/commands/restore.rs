@@ -98,7 +98,7 @@ fn run(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) -> Result<Resto
         }
         Err(error) => {
             shared.stats.admin.restores_failed.add(1);
-            tracing::warn!(%error, "a snapshot was sent to be restored, and is not");
+            tracing::warn!(%error, "cannot restore the uploaded snapshot");
         }
     }
     restored

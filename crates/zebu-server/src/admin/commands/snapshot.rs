@@ -89,7 +89,7 @@ pub(super) async fn snapshot(admin: &Admin, shared: &Arc<Shared>, request: &Requ
         Ok((file, content)) => Answer::Response(response(&file, content, is_streamed)),
         Err(error) => {
             shared.stats.admin.snapshots_failed.add(1);
-            tracing::warn!(error, "a snapshot was requested and cannot be taken");
+            tracing::warn!(error, "cannot take the requested snapshot");
             Answer::failure(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("The snapshot cannot be taken: {error}"),

@@ -57,7 +57,7 @@ async fn accept(port: &Arc<Inner>, listener: &tokio::net::TcpListener, stopping:
             Ok((socket, address)) => {
                 let address = canonical(address);
                 if Descriptors::of(User::Server).are_short(&socket) {
-                    tracing::warn!(peer = %address, "refused on the election port: too many open files (ulimit -n)");
+                    tracing::warn!(peer = %address, "refused a connection to the election port: too many open files (ulimit -n)");
                     continue;
                 }
                 let greeting = greet(port.clone(), socket, address, stopping.clone());
@@ -180,7 +180,7 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
         Err(refusal) => {
             let caller = refusal.caller(&received);
             if !port.faults.log("election", address.ip(), caller) {
-                tracing::debug!(peer = %address, %refusal, "closed a connection to the election port that is not a server's");
+                tracing::debug!(peer = %address, %refusal, "closed a connection to the election port that did not come from a server");
                 return;
             }
             Err(refusal)

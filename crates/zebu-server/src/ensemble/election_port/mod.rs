@@ -254,7 +254,7 @@ impl Inner {
             let Some(error) = missing.first() else { return };
             // Do not log an error during the first second: another server may be about to release the address.
             if pause >= BIND_PAUSE && !std::mem::replace(&mut is_told, true) {
-                tracing::error!(%error, "the election port is not open where others look for it; make the address available, it is tried again");
+                tracing::error!(%error, "cannot bind the election port to its advertised address; retrying until the address is available");
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(MOVE_PAUSE_MAX);

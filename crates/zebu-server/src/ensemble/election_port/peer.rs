@@ -219,7 +219,7 @@ impl PeerTask {
 
     async fn dial(&mut self) -> Step {
         if self.is_called_until.take().is_some() {
-            let message = format!("it was called, and did not call back within {CALL_BACK_TIMEOUT:?}");
+            let message = format!("the server was contacted but did not call back within {CALL_BACK_TIMEOUT:?}");
             self.fail(&message);
         }
         self.mailbox.begin_attempt();
@@ -299,7 +299,7 @@ impl PeerTask {
             transport.flush().await
         };
         let written = tokio::time::timeout(port.connect_timeout(), writing).await;
-        let written = written.map_err(|_| "it does not take the initial message".to_owned())?;
+        let written = written.map_err(|_| "timed out sending the initial message".to_owned())?;
         written.map_err(|error| format!("{address}: {error}"))?;
         // Authenticate the peer against its configured host name, if it has one. Avoid the host name that we connected
         // to: it may come from the peer's own initial message, so it cannot be trusted.
@@ -398,7 +398,7 @@ impl PeerTask {
                 error.to_string()
             }
             Ended::Garbled(error) => {
-                tracing::warn!(sid = %self.sid, peer = %address, error, "closed the connection of a server on the election port: it cannot be understood");
+                tracing::warn!(sid = %self.sid, peer = %address, error, "closed a server's connection to the election port: it sent invalid data");
                 error
             }
         };
@@ -469,7 +469,9 @@ impl PeerTask {
                 Some(Err(error)) => {
                     *malformed += 1;
                     if *malformed >= MALFORMED_MAX {
-                        return Err(format!("{malformed} messages in a row are no notifications: {error}"));
+                        return Err(format!(
+                            "{malformed} messages in a row are not valid notifications: {error}"
+                        ));
                     }
                     tracing::warn!(sid = %self.sid, peer = %link.address, error, "a notification was dropped");
                 }
