@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_ends_with_the_sums_alone_on_a_line() {
+    fn the_table_ends_with_the_totals_on_their_own_line() {
         let reports = [
             StepReport {
                 name: "a",

@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_side_by_side_are_reported_in_the_order_of_the_list() {
+    fn parallel_steps_are_reported_in_list_order() {
         let both = Barrier::new(2);
         let second_is_done = Barrier::new(2);
         let results = side_by_side(SIDE_BY_SIDE, &["first", "second"], |index, name| {

@@ -112,7 +112,7 @@ fn a_bounded_run_sends_exactly_its_operations() {
 }
 
 #[test]
-fn run_with_a_rate_is_no_faster() {
+fn rate_limited_run_does_not_exceed_its_rate() {
     let server = MockServer::start(Fault::None);
     let at = |rate| {
         let mut load = of(&server, "set", Extent::Ops(300));
@@ -210,7 +210,7 @@ fn faults_are_detected_with_tls() {
 }
 
 #[test]
-fn clients_arrive_with_and_without_tls() {
+fn clients_connect_with_and_without_tls() {
     let certificates = Certificates::new();
     for tls in [None, Some(certificates.of_client())] {
         let server = MockServer::start_with(Fault::None, tls.is_some().then(|| certificates.server.clone()));

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dates_are_those_of_java() {
+    fn dates_match_java() {
         for (format, expected) in [
             (WITH_WEEKDAY, "Mon Nov 23 15:47:47 UTC 2026"),
             (MEDIUM, "Nov 23, 2026, 3:47:47 PM"),

@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_of_other_programs_are_no_answer() {
+    fn pages_from_other_programs_are_not_health_responses() {
         let page = |status: &str, text: &str| format!("HTTP/1.1 {status} x\r\na: b\r\n\r\n{text}");
         for (response, expected) in [
             (page("200", "ready\n"), Some(Ok("ready".to_owned()))),
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn four_letter_words_answer_for_servers_without_admin_port() {
+    fn four_letter_words_are_the_fallback_without_an_admin_port() {
         let is_yes = |question: Question, response: &str| question.by_word(response).map(|answer| answer.is_ok());
         let serving = "Zookeeper version: 3.9.5\nMode: follower\n";
         assert_eq!(is_yes(Question::Ready, serving), Some(true));

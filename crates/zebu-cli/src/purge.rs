@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn output_is_that_of_java_zookeeper() {
+    fn output_matches_java_zookeeper() {
         let directory = Directory::new(&[1, 3, 5, 7], &[]);
         let mut out = Vec::new();
         purge(directory.0.path(), directory.0.path(), 3, &mut out).unwrap();

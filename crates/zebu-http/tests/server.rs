@@ -217,7 +217,7 @@ fn invalid_requests_are_refused() {
 }
 
 #[test]
-fn without_descriptors_only_an_idle_connection_makes_way() {
+fn only_an_idle_connection_is_evicted_when_descriptors_run_out() {
     let server = Server::start(Limits {
         request_time_min: Duration::ZERO,
         ..patient()
@@ -290,7 +290,7 @@ fn client_that_has_closed_its_sending_side_gets_its_answers() {
 }
 
 #[test]
-fn answer_is_given_up_some_time_after_the_client_has_closed_its_side() {
+fn response_is_abandoned_some_time_after_the_client_half_closes() {
     let server = Server::start(Limits {
         half_closed_time: SOON,
         ..patient()

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acknowledgement_includes_that_of_the_proposal_before_it_and_nothing_else() {
+    fn an_acknowledgement_subsumes_only_that_of_the_preceding_proposal() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
         // Acknowledgements must not be merged in the next three cases. In the first, the earlier one is for the initial

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_requests_that_every_leader_takes_are_passed_on() {
+    fn only_requests_that_every_leader_accepts_are_forwarded() {
         let timeout = 1000i32.to_be_bytes();
         assert!(passed_on(OpCode::CreateSession.code(), &timeout).is_some());
         assert!(passed_on(OpCode::CreateSession.code(), &timeout[1..]).is_none());

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_observer_tries_all_followers_and_the_one_that_it_has_left_last() {
+    fn an_observer_tries_every_follower_and_its_previous_one_last() {
         let mut config = QuorumConfig::default();
         for sid in 1..=5 {
             let role = if sid == 5 { ":observer" } else { "" };

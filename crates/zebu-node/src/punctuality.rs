@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silence_is_judged_a_moment_after_a_pause() {
+    fn timeout_checks_are_deferred_briefly_after_a_pause() {
         let mut punctuality = Punctuality::default();
         let due = Millis(1000);
         assert!(punctuality.try_begin_check(due, Millis(1100), 500));

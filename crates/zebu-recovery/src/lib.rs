@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_may_hold_a_part_of_the_transaction_behind_its_digest() {
+    fn a_snapshot_may_contain_part_of_the_transaction_after_its_digest() {
         let racing = Racing::new();
         racing.log(&racing.records);
         let expected = racing.records[2].digest.unwrap().tree;
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tree_that_the_next_transaction_does_not_put_right_is_refused() {
+    fn a_digest_mismatch_that_the_next_transaction_does_not_resolve_is_refused() {
         let mut racing = Racing::new();
         racing.records[2] = create(3, "/other");
         racing.records[2].digest = racing.records[1].digest;
@@ -455,7 +455,7 @@ mod tests {
     /// when the leader keeps applying writes while sending its tree. The snapshot's digest is then all zeros, and the
     /// log repeats changes that the snapshot already contains.
     #[test]
-    fn the_tree_of_a_busy_leader_may_be_ahead_of_its_name() {
+    fn a_snapshot_from_a_busy_leader_may_be_ahead_of_the_zxid_in_its_name() {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();
         let mut tree = Tree::new(Settings::default());
         let records = history(&mut tree, Zxid(0x1_0000_0001), &["/a", "/b", "/c", "/d"]);

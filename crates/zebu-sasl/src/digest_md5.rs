@@ -332,7 +332,7 @@ mod tests {
 
     /// The example from RFC 2831, section 4, which uses IMAP rather than ZooKeeper.
     #[test]
-    fn response_value_is_that_of_the_rfc() {
+    fn response_value_matches_the_rfc() {
         let proof = Proof {
             nonce: b"OA6MG9tEQGm2hh",
             cnonce: b"OA6MHXh6VqTrRk",

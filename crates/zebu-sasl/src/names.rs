@@ -257,7 +257,7 @@ mod tests {
 
     /// The expected results were produced by Java ZooKeeper 3.9.5 with the default realm HOME.
     #[test]
-    fn ids_are_those_of_java() {
+    fn ids_match_java() {
         let default = "DEFAULT";
         let cases = [
             (default, false, false, "zk/h1@HOME", "zk/h1@HOME"),

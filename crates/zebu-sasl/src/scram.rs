@@ -364,7 +364,7 @@ mod tests {
 
     /// The example from RFC 7677, section 3.
     #[test]
-    fn messages_are_those_of_the_rfc() {
+    fn messages_match_the_rfc() {
         let (first, request) = request("user", NONCE.to_owned());
         assert_eq!(first, b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let (last, expected) = respond(&request, "pencil", SERVER_FIRST.as_bytes()).unwrap();

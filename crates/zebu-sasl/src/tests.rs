@@ -52,7 +52,7 @@ fn run(client: &ClientLogin, mut server: ServerExchange) -> Result<String, SaslE
 }
 
 #[test]
-fn user_with_the_right_password_is_known() {
+fn user_with_the_right_password_is_authenticated() {
     for service in [Service::Clients, Service::Servers] {
         for (user, password) in [("bob", "secret"), ("zoë", "pä\"ss"), ("日", "€"), ("super", "new")] {
             let known = run(&client(service, user, password), server(service).exchange());

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn place_is_free_again_when_the_connection_ends() {
+    fn slot_is_released_when_the_connection_ends() {
         let limits = Limits {
             max_client_cnxns: NonZeroU32::new(1),
             max_cnxns: NonZeroU32::new(2),

@@ -648,7 +648,7 @@ mod tests {
     }
 
     #[test]
-    fn rest_after_a_large_frame_holds_little_memory() {
+    fn bytes_left_after_a_large_frame_hold_little_memory() {
         for left in [0, 1, 1000, 100_000] {
             let mut kept = vec![1; 1 << 20];
             kept.extend(vec![2; left]);

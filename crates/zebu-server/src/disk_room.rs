@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn room_counts_as_sufficient_only_with_a_quarter_more_than_the_reserve() {
+    fn free_space_must_exceed_the_reserve_by_a_quarter_to_recover() {
         let room = room(Some(100 * MIB));
         let is_low_with = |free| {
             room.measure(|_| {

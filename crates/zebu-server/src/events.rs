@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn events_of_many_clients_are_taken_in_portions_and_in_order() {
+    fn events_of_many_clients_are_dequeued_in_batches_and_in_order() {
         let queue = NodeQueue::new();
         let count = 10 * CLIENT_WORK_MAX;
         for number in 0..count {
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn event_larger_than_a_portion_is_taken_alone() {
+    fn event_larger_than_a_batch_is_dequeued_alone() {
         let queue = NodeQueue::new();
         for number in 0..2 {
             queue.push(requests(number, 2 * CLIENT_WORK_MAX * BYTES_PER_REQUEST));

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_without_beats_is_not_served() {
+    fn time_without_heartbeats_does_not_count_as_serving_time() {
         let heartbeat = Heartbeat::default();
         for at in [500, 1000, 1500, 2000, 2500] {
             heartbeat.beat(Millis(at));

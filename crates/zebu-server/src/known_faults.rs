@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_news_once_an_hour_for_each_address() {
+    fn a_fault_is_reported_once_an_hour_per_address() {
         let known = KnownFaults::default();
         let (start, one, other) = (
             Instant::now(),

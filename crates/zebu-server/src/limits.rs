@@ -495,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn reply_above_the_limit_needs_the_room_of_a_large_one() {
+    fn memory_required_to_queue_a_huge_reply_is_capped() {
         const MIB: usize = 1 << 20;
         let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default());
         limits.unsent(0, 64 * MIB);
@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn data_shared_with_the_tree_is_not_memory_of_replies() {
+    fn data_shared_with_the_tree_does_not_count_as_reply_memory() {
         let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default());
         let shared = limits.unsent_shared(0, 1 << 30);
         assert!(limits.shares_much() && !limits.is_tight());
@@ -517,7 +517,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_get_memory_in_their_order() {
+    async fn frames_are_granted_memory_in_arrival_order() {
         let room = Arc::new(FrameRoom::new(10 * ROOM_UNIT));
         let first = room.try_reserve(8 * ROOM_UNIT).unwrap();
         let mut large = room.reserve(100 * ROOM_UNIT);

@@ -98,7 +98,7 @@ fn requests_above_the_throttle_wait_for_their_turn() {
 
 /// A waiting connection must always be woken, even if the wakeup is sent just as the connection starts to wait.
 #[test]
-fn no_turn_is_missed() {
+fn throttled_connections_never_miss_a_wakeup() {
     let running = start(throttle_one);
     std::thread::scope(|threads| {
         for _ in 0..4 {
@@ -113,7 +113,7 @@ fn no_turn_is_missed() {
 }
 
 #[test]
-fn a_pipeline_is_handed_over_as_far_as_the_throttle_allows() {
+fn pipelined_requests_are_submitted_up_to_the_throttle_limit() {
     let running = start(throttle_one);
     let mut client = Client::new(running.address, 30_000);
     let release = running.stall();
@@ -164,7 +164,7 @@ fn requests_that_waited_for_too_long_are_refused_in_their_order() {
 }
 
 #[test]
-fn requests_that_waited_for_longer_than_their_session_lives_are_dropped_with_their_connection() {
+fn requests_that_wait_beyond_the_session_timeout_are_dropped_with_their_connection() {
     let running = start(|config| {
         throttle_one(config);
         config.request_throttle.stale_latency_check = true;
@@ -187,7 +187,7 @@ fn requests_that_waited_for_longer_than_their_session_lives_are_dropped_with_the
 }
 
 #[test]
-fn large_requests_share_their_room() {
+fn large_requests_share_one_memory_budget() {
     let running = start(|config| {
         config.limits.large_requests.threshold_bytes = NonZeroU32::new(100);
         config.limits.large_requests.max_bytes = 1000;
@@ -213,7 +213,7 @@ fn large_requests_share_their_room() {
 }
 
 #[test]
-fn what_a_lost_connection_had_in_work_is_given_back() {
+fn in_flight_requests_of_a_lost_connection_are_released() {
     let running = start(|config| {
         config.limits.large_requests.threshold_bytes = NonZeroU32::new(100);
         config.limits.large_requests.max_bytes = 1000;
@@ -257,7 +257,7 @@ impl Running {
 
 /// Latency includes the log write, even when the node thread does the write itself.
 #[test]
-fn latency_goes_up_to_the_answer() {
+fn latency_is_measured_until_the_reply() {
     let running = start(|_| {});
     let mut client = Client::new(running.address, 30_000);
     running.hold_up(&mut client, (op::SET_DATA, &set_data("/", b"x")), 50);
@@ -268,7 +268,7 @@ fn latency_goes_up_to_the_answer() {
 }
 
 #[test]
-fn a_session_has_its_whole_time_from_an_answer_that_came_late() {
+fn session_timeout_restarts_after_a_late_reply() {
     let running = start(|config| {
         config.tick_time_ms = 100;
         config.sessions.min_timeout_ms = 100;
@@ -393,7 +393,7 @@ fn neither_words_nor_reads_wait_for_the_node() {
 }
 
 #[test]
-fn a_server_ends_although_a_word_waits_for_its_node() {
+fn a_server_stops_although_a_four_letter_word_is_waiting_for_the_node() {
     let running = start(|_| {});
     let release = running.stall();
     let mut dump = support::connect(running.address);
@@ -433,11 +433,11 @@ fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
 }
 
 #[test]
-fn a_log_that_fails_while_the_server_ends_is_why_it_ended() {
+fn a_log_failure_during_shutdown_is_the_exit_reason() {
     check_log_that_fails_at_the_end(false);
 }
 
 #[test]
-fn a_log_thread_that_fails_while_the_server_ends_is_not_waited_for() {
+fn shutdown_does_not_wait_for_a_failed_log_thread() {
     check_log_that_fails_at_the_end(true);
 }

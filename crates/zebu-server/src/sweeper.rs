@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connection_is_closed_if_its_client_has_long_continued_elsewhere() {
+    async fn silent_connection_is_closed_unless_it_has_requests_in_flight() {
         let conn = conn(1).await;
         establish(&conn);
         assert_eq!(judge(INTERVAL_MS).fault(&conn), None);
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn client_waits_for_its_session_as_long_as_it_has_asked_for() {
+    async fn client_may_wait_for_a_session_up_to_its_requested_timeout() {
         let conn = conn(1).await;
         assert_eq!(judge(INTERVAL_MS + 1).fault(&conn), Some(Fault::NoSession));
         conn.await_session(Millis(0), 40_000);

@@ -41,7 +41,7 @@ fn plan(name: &str) -> Plan {
 }
 
 #[test]
-fn three_servers_keep_what_they_acknowledge() {
+fn invariants_hold_with_three_servers() {
     let total = campaign("three", 80);
     for count in [
         total.synced_reads,
@@ -63,38 +63,38 @@ fn three_servers_keep_what_they_acknowledge() {
 }
 
 #[test]
-fn five_servers_with_observers_do_too() {
+fn invariants_hold_with_five_servers_and_observers() {
     campaign("five-and-observers", 25);
 }
 
 #[test]
-fn seven_servers_do_too() {
+fn invariants_hold_with_seven_servers() {
     campaign("seven", 20);
 }
 
 #[test]
-fn servers_in_groups_do_too() {
+fn invariants_hold_with_groups() {
     campaign("groups", 20);
 }
 
 #[test]
-fn servers_in_groups_of_other_kinds_do_too() {
+fn invariants_hold_with_other_group_layouts() {
     campaign("groups-with-weights", 20);
     campaign("groups-without-weight", 20);
 }
 
 #[test]
-fn servers_with_sessions_of_their_own_do_too() {
+fn invariants_hold_with_local_sessions() {
     campaign("local-sessions", 30);
 }
 
 #[test]
-fn servers_that_serve_readers_without_a_leader_do_too() {
+fn invariants_hold_in_read_only_mode() {
     campaign("read-only", 30);
 }
 
 #[test]
-fn servers_that_go_over_to_java_and_back_do_too() {
+fn invariants_hold_when_servers_switch_to_java_and_back() {
     let total = campaign("mixed", 40);
     for count in [total.java_starts, total.starts_for_both, total.lost_logs] {
         assert!(count > 0, "{total:?}");
@@ -102,46 +102,46 @@ fn servers_that_go_over_to_java_and_back_do_too() {
 }
 
 #[test]
-fn servers_whose_counter_ends_soon_do_too() {
+fn invariants_hold_when_the_zxid_counter_runs_out() {
     let total = campaign("counter", 40);
     assert!(total.hand_overs > 30, "{total:?}");
 }
 
 #[test]
-fn servers_in_rough_times_do_too() {
+fn invariants_hold_under_frequent_faults() {
     campaign("rough", 25);
 }
 
 #[test]
-fn servers_with_much_to_do_do_too() {
+fn invariants_hold_under_heavy_load() {
     campaign("busy", 30);
 }
 
 #[test]
-fn servers_that_join_and_leave_do_too() {
+fn invariants_hold_when_servers_join_and_leave() {
     let total = campaign("changing", 40);
     assert!(total.changes > 100, "{total:?}");
 }
 
 #[test]
-fn servers_that_join_and_leave_all_the_time_do_too() {
+fn invariants_hold_under_constant_membership_changes() {
     campaign("changing-fast", 30);
 }
 
 #[test]
-fn observers_that_learn_from_followers_do_too() {
+fn invariants_hold_with_observer_masters() {
     campaign("observer-masters", 30);
 }
 
 #[test]
-fn observers_that_write_no_log_do_too() {
+fn invariants_hold_with_observers_that_write_no_log() {
     campaign("observers-without-log", 20);
     let total = campaign("observers-without-log-get-votes", 20);
     assert!(total.changes > 50, "{total:?}");
 }
 
 #[test]
-fn servers_that_need_long_for_a_tree_do_too() {
+fn invariants_hold_with_slow_snapshot_transfers() {
     campaign("slow-trees", 20);
 }
 
@@ -164,7 +164,7 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 /// - 57026651: the simulator left a gap in a Java server's unsynced log.
 /// - 58003052: a server with a wiped disk became leader again, because its former followers still named it as leader.
 #[test]
-fn seeds_that_failed_once_pass() {
+fn previously_failing_seeds_pass() {
     for (name, seed) in [
         ("seven", 84443),
         ("changing-fast", 80932),
@@ -187,7 +187,7 @@ fn seeds_that_failed_once_pass() {
 }
 
 #[test]
-fn a_run_is_repeated_exactly() {
+fn runs_are_deterministic() {
     for seed in 7..12 {
         assert_eq!(run(seed, Plan::default()), run(seed, Plan::default()));
     }
@@ -263,19 +263,19 @@ const LATE: [(Bug, &str, u64); 3] = [
 ];
 
 #[test]
-fn faults_of_programs_are_found_soon() {
+fn injected_bugs_are_found_quickly() {
     are_found(&SOON);
 }
 
 #[test]
-fn faults_of_programs_that_show_rarely_are_found() {
+fn rarely_triggered_injected_bugs_are_found() {
     are_found(&LATE);
 }
 
 /// Every injectable fault must be tested, either by random simulations (listed in `SOON` or `LATE`) or by a scripted
 /// scenario. Scenarios create situations that are too rare in random runs.
 #[test]
-fn every_fault_of_a_program_is_looked_for() {
+fn every_injectable_bug_is_covered() {
     let looked_for = |bug| SOON.iter().chain(&LATE).any(|(known, ..)| *known == bug);
     let others: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| !looked_for(*bug)).collect();
     let in_scenarios = [

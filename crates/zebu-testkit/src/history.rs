@@ -421,7 +421,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_comes_back_from_its_data() {
+    fn values_survive_a_round_trip() {
         for value in ["1-2", "1-2+30", NULL, ""] {
             assert_eq!(value_of(data_of(value)), value);
         }
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn data_with_a_wrong_filling_is_no_value() {
+    fn data_with_wrong_padding_is_not_a_value() {
         assert_eq!(value_of(Some(b"1+3..".to_vec())), "1+3..");
     }
 

@@ -273,7 +273,7 @@ impl Web {
 }
 
 #[tokio::test]
-async fn list_that_the_certificate_of_the_server_names_is_there_from_the_start() {
+async fn list_named_in_the_server_certificate_is_available_at_startup() {
     let web = Web::start();
     let setup = Setup::new(Some(&web.url("ca.crl")));
     web.publish(&setup.authority.list(&[7], LATER));
@@ -312,7 +312,7 @@ async fn list_that_only_a_client_names_is_downloaded_after_its_first_attempt() {
 }
 
 #[tokio::test]
-async fn addresses_in_certificates_of_strangers_are_not_used() {
+async fn urls_in_untrusted_certificates_are_not_used() {
     let web = Web::start();
     let setup = Setup::new(None);
     let server = setup.server();

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn quota_texts_are_those_of_java() {
+    fn quota_texts_match_java() {
         check_text("count=3,bytes=10", "count=3,bytes=10");
         check_text("", "count=-1,bytes=-1");
         check_text(

@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_history_is_sent_in_portions() {
+    fn a_long_history_is_sent_in_batches() {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 100);
         for counter in 2..=60 {
@@ -449,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_catches_up_with_writers_that_are_faster_than_a_portion() {
+    fn a_learner_catches_up_when_writes_outpace_one_batch() {
         assert_eq!(catch_up_with_writers(Zxid(1), 0)[0], Zxid(2));
     }
 

@@ -295,7 +295,7 @@ mod tests {
     /// history runs from 0x200000001 to 0x200000011. The one exception is a truncation across an epoch boundary: Java
     /// sends TRUNC, but zebu sends a snapshot.
     #[test]
-    fn the_plans_are_those_of_the_reference() {
+    fn sync_plans_match_java_zookeeper() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();
         let mut history = history(zxid(1, 0x200), &entries);
         let cases = [
@@ -331,7 +331,7 @@ mod tests {
     /// A learner's last zxid can mark the start of an epoch, such as 0x300000000. That zxid is not a transaction. So
     /// the leader must not truncate the learner's log just because its own history lacks the zxid.
     #[test]
-    fn a_learner_ends_with_the_beginning_of_an_epoch() {
+    fn sync_plans_handle_a_last_zxid_at_the_start_of_an_epoch() {
         let older = SyncPlan::Older;
         let diff = |after| SyncPlan::Diff { after };
         let check = |history: &RecentHistory, cases: &[(Zxid, SyncPlan)]| {
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn old_transactions_go() {
+    fn old_transactions_are_evicted() {
         let mut history = RecentHistory::new(Zxid::ZERO, 2);
         for counter in 1..=5 {
             history.push(Proposal {
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_log_leads_a_learner_into_memory_or_is_no_part() {
+    fn a_log_part_is_used_only_if_it_reaches_the_in_memory_history() {
         let part = |before, entries: &[Zxid]| LogPart {
             before,
             entries: entries

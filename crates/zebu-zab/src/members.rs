@@ -290,7 +290,7 @@ mod tests {
     /// Found by the simulator: a server that had left the ensemble was restarted with an unversioned configuration. It
     /// connected to a server that had missed the change, and the two re-formed the old ensemble.
     #[test]
-    fn configurations_older_than_the_own_data_are_ignored() {
+    fn configurations_older_than_the_local_data_are_ignored() {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);
         assert!(members.is_news(ConfigVersion(9), ConfigVersion(9)));
         assert!(!members.is_news(ConfigVersion(8), ConfigVersion(9)));

@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_comes_back_from_a_real_folder() {
+    fn an_image_survives_a_round_trip_through_a_real_folder() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join("sub")).unwrap();
         fs::write(dir.path().join("sub/zeros"), [1, 0, 0]).unwrap();

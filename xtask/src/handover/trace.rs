@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_come_in_the_order_of_their_ends() {
+    fn calls_are_ordered_by_completion() {
         let output = r#"7 openat(AT_FDCWD, "\x2f\x61", O_RDWR|O_CREAT, 0666) = 5
 7 pwrite64(5, "\x68\x69", 2, 16 <unfinished ...>
 8 unlink("\x2f\x62")                 = 0

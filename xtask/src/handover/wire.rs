@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn packets_come_back_as_they_were_written() {
+    fn packets_survive_a_round_trip() {
         for data in [&b""[..], b"data"] {
             let bytes = Packet::bytes(PROPOSAL, 7, data);
             let packet = Packet::read(&mut &bytes[..]).unwrap();

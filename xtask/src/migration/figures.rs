@@ -126,7 +126,7 @@ mod tests {
     use zebu_testkit::history::{Answer, Outcome, Request};
 
     #[test]
-    fn gaps_are_those_that_end_within_the_span() {
+    fn only_gaps_that_end_within_the_span_are_counted() {
         let write = |client, connection, ms: u64| Record {
             client,
             connection,

@@ -8,7 +8,7 @@ use syn::{Item, UseTree};
 use crate::{expect_none, modules, tree};
 
 #[test]
-fn modules_of_the_server_do_not_import_each_other_in_a_circle() {
+fn server_modules_have_no_import_cycles() {
     let source = tree::root().join("crates/zebu-server/src");
     let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for file in modules::reached_without_tests(&source.join("lib.rs")) {

@@ -140,7 +140,7 @@ pub(crate) fn has_cfg_test(attributes: &[syn::Attribute]) -> bool {
 }
 
 #[test]
-fn conditions_for_tests_are_told_from_others() {
+fn test_only_cfg_conditions_are_recognized() {
     let check = |condition: &str, expected| {
         let item: Item = syn::parse_str(&format!("#[cfg({condition})] mod a {{}}")).unwrap();
         assert_eq!(is_for_tests(&item), expected, "{condition}");

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn stuck_measurement_is_given_up() {
+    fn stuck_measurement_times_out() {
         let (_hold, wait) = mpsc::channel::<()>();
         assert_eq!(within(Duration::from_millis(1), move || wait.recv().is_ok()), None);
         assert_eq!(within(PATIENCE, || 7), Some(7));

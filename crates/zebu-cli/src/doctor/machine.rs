@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn low_limit_of_files_is_a_warning() {
+    fn low_open_file_limit_is_a_warning() {
         let severity = |hard| {
             let mut findings = Findings::default();
             files(Some((1024, hard)), &mut findings);

@@ -174,7 +174,7 @@ mod tests {
     /// The expected lines were recorded from ZooKeeper 3.9.5's zkTxnLogToolkit.sh, except for the one containing a line
     /// break.
     #[test]
-    fn transactions_have_the_text_of_java_zookeeper() {
+    fn transactions_are_printed_as_in_java_zookeeper() {
         let create = Txn::Create(CreateTxn {
             kind: CreateTxnKind::Create { ephemeral: false },
             path: "/a60".into(),

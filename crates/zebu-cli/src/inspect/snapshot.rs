@@ -213,7 +213,7 @@ mod tests {
 
     /// The expected lines are recorded output of `zkSnapShotToolkit.sh` from ZooKeeper 3.9.5.
     #[test]
-    fn nodes_and_sessions_have_the_lines_of_java_zookeeper() {
+    fn nodes_and_sessions_are_printed_as_in_java_zookeeper() {
         let (_dir, path) = snapshot_with(&[("", b""), ("/e", b"x\n")]);
         let text = inspected(&path, false, false).unwrap();
         assert!(text.starts_with("ZNode Details (count=3):\n----\n/\n  cZxid = 0x00000000000000\n  ctime = "));

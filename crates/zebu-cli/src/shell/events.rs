@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_have_the_lines_of_zk_cli_and_paths_below_the_chroot() {
+    fn events_are_printed_as_in_zk_cli_with_paths_relative_to_the_chroot() {
         let chroot = Chroot::new("/app".into());
         let event = Event::Watch {
             event: EventType::NodeDataChanged,

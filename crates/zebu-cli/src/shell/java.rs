@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn variables_of_the_jvm_count_as_for_zk_cli() {
+    fn jvm_variables_apply_as_in_zk_cli() {
         let mut java = JavaProperties::default();
         java.add_variables(|name| match name {
             "JAVA_TOOL_OPTIONS" => Some("-Da=tool -Db=tool -Dc='two words'".to_owned()),

@@ -155,7 +155,7 @@ mod tests {
 
     /// The expected output was recorded from ZooKeeper 3.8's zkCli.
     #[test]
-    fn a_stat_has_the_lines_of_zk_cli() {
+    fn a_stat_is_printed_as_in_zk_cli() {
         let stat = Stat {
             czxid: Zxid(2),
             mzxid: Zxid(0xd),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_has_the_lines_of_zk_cli() {
+    fn an_acl_is_printed_as_in_zk_cli() {
         let acl = vec![
             Acl::new(Perms::ALL, "digest", "bob:x"),
             Acl::new(Perms::READ, "world", "anyone"),
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hex_dump_has_the_table_of_zk_cli() {
+    fn a_hex_dump_is_printed_as_in_zk_cli() {
         let outcome = Outcome::Data {
             path: "/a".into(),
             data: Some(b"hello world, how\x00 are\xff".to_vec()),

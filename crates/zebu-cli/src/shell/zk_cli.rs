@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_codes_are_those_of_zk_cli() {
+    fn exit_codes_match_zk_cli() {
         let unknown = ShellError::from(UsageError::Command("rmr".into()));
         for (error, code) in [
             (unknown, COMMAND_NOT_FOUND),

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_server_is_given_up_after_the_timeout() {
+    fn query_to_a_silent_server_times_out() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Server::new("127.0.0.1", listener.local_addr().unwrap().port());
         let refusal = ask(Duration::from_millis(30)).word(&server, "srvr").unwrap_err();

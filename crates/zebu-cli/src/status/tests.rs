@@ -145,7 +145,7 @@ fn missing_leader_is_explained_by_the_number_of_voters() {
 }
 
 #[test]
-fn late_server_and_different_trees_and_lists_are_problems() {
+fn lagging_server_and_differing_trees_or_member_lists_are_problems() {
     let mut seen = three();
     seen[0] = serving(1, Mode::Follower, 199);
     check(
@@ -170,7 +170,7 @@ fn late_server_and_different_trees_and_lists_are_problems() {
 /// Java servers report some digest mismatches even in normal operation, so their mismatches produce a note rather than
 /// a problem.
 #[test]
-fn digest_mismatches_are_a_problem_of_zebu_and_a_note_of_java() {
+fn digest_mismatches_are_a_problem_on_zebu_and_a_note_on_java() {
     let mut seen = three();
     let monitored = seen[2].monitored.as_mut().unwrap();
     monitored.digest_mismatches = Some(3);

@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_given_back_with_the_records() {
+    fn memory_is_released_when_records_are_removed() {
         let mut table = Table::new();
         let numbers: Vec<u32> = (0..100_000).map(|value| table.insert(value)).collect();
         for number in numbers {

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_one_form_inside_and_java_s_form_outside() {
+    fn an_address_is_normalized_and_printed_in_java_format() {
         check("zk1:2888", "zk1", "zk1:2888");
         check("127.0.0.1:1", "127.0.0.1", "127.0.0.1:1");
         check("[::1]:2181", "::1", "[0:0:0:0:0:0:0:1]:2181");
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn localhost_is_the_same_place_by_name_and_by_address() {
+    fn localhost_matches_by_name_and_by_address() {
         let is_same = |one, other| {
             HostPort::parse(one)
                 .unwrap()
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn invalid_addresses_are_refused() {
         for text in [
             "",
             "zk1",
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wildcard_is_known_in_both_families() {
+    fn wildcards_are_recognized_in_ipv4_and_ipv6() {
         for (text, wildcard) in [
             ("0.0.0.0:1", true),
             ("[::]:1", true),

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn only_one_address_leaves_in_the_first_version() {
+    fn the_first_version_is_written_with_only_one_address() {
         let mut message = InitialMessage {
             version: ConnectionVersion::V1,
             sid: Sid(3),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_identify_the_invalid_part() {
         let check = |bytes: &[u8], expected| assert_eq!(InitialMessage::decode(bytes), Err(expected));
         check(&[0xff; 8], InitialMessageError::Version(-1));
         for length in [0, -1, i32::MIN, 2049, i32::MAX] {
@@ -240,7 +240,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_and_a_part_of_it_is_not(
+        fn encoding_round_trips_and_truncated_input_is_incomplete(
             sid: i64,
             hosts in prop::collection::vec(("[a-z][a-z0-9.]{0,8}|::1|10\\.0\\.0\\.1", any::<u16>()), 1..4),
             cut: prop::sample::Index,

@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn null_and_short_data_are_refused_by_name() {
+    fn errors_for_null_and_short_data_name_the_packet_type() {
         let check = |kind: PacketType, data: Option<&[u8]>, error, text: &str| {
             let refused = packet(kind, 0, data).unwrap_err();
             assert_eq!(refused.kind, error, "{kind:?}");
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_learner_sends_is_no_leader_s_message() {
+    fn learner_packets_are_refused_as_leader_messages() {
         for kind in PacketType::ALL {
             let zeros = [0; 24];
             match packet(kind, 0, Some(&zeros)) {
@@ -396,7 +396,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(message in message(b"some bytes")) {
+        fn messages_survive_a_round_trip(message in message(b"some bytes")) {
             let bytes = message.to_vec();
             prop_assert_eq!(decode(&bytes), Ok(message));
         }

@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn shorter_forms_are_those_of_older_servers() {
+    fn shorter_forms_from_older_servers_are_accepted() {
         let mut bytes = Vec::new();
         LearnerInfo::new(Sid(5), ConfigVersion(9)).encode(&mut bytes);
         assert_eq!(bytes.len(), 20);

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn null_and_short_data_are_refused_by_name() {
+    fn errors_for_null_and_short_data_name_the_packet_type() {
         let check = |kind: PacketType, data: Option<&[u8]>, error, text: &str| {
             let refused = packet(kind, 0, data).unwrap_err();
             assert_eq!(refused.kind, error, "{kind:?}");
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_leader_sends_is_no_learner_s_message() {
+    fn leader_packets_are_refused_as_learner_messages() {
         for kind in PacketType::ALL {
             let zeros = [0; 24];
             match packet(kind, 0, Some(&zeros)) {
@@ -418,7 +418,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read(message in message(b"body", &[("ip", "127.0.0.1"), ("", "")])) {
+        fn messages_survive_a_round_trip(message in message(b"body", &[("ip", "127.0.0.1"), ("", "")])) {
             let bytes = message.to_vec();
             prop_assert_eq!(decode(&bytes), Ok(message));
         }

@@ -285,7 +285,7 @@ mod tests {
     };
 
     #[test]
-    fn epoch_counts_before_zxid_before_sid() {
+    fn votes_are_ordered_by_epoch_then_zxid_then_sid() {
         let ordered = [
             Vote::NONE,
             vote(0, 9, 9),
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_has_1_byte_at_least_and_a_limit() {
+    fn frame_length_must_be_between_1_and_the_limit() {
         for length in [0, -1, 524_289, i32::MAX, i32::MIN] {
             let bytes = length.to_be_bytes();
             let kind = DecodeErrorKind::Length(length);

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_is_refused_before_its_bytes_are_there() {
+    fn an_invalid_length_is_refused_before_the_payload_arrives() {
         let check = |bytes: &[u8], field, offset, length| {
             let expected = DecodeError {
                 kind: DecodeErrorKind::Length(length),
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_an_identity_is_not_null() {
+    fn an_identity_with_a_null_field_is_refused() {
         let mut bytes = Vec::new();
         encode_head(&mut bytes, 1, Zxid(-1));
         bytes.int(-1);
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn identities_without_end_are_refused() {
+    fn oversized_identity_lists_are_refused() {
         let mut bytes = Vec::new();
         encode_head(&mut bytes, 1, Zxid(-1));
         bytes.int(-1);
@@ -330,7 +330,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_is_read_and_a_part_of_it_is_not(
+        fn encoding_round_trips_and_truncated_input_is_incomplete(
             kind: i32,
             zxid: i64,
             data in prop::option::of(prop::collection::vec(any::<u8>(), 0..40)),

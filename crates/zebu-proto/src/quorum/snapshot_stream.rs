@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_is_found_and_what_follows_is_left() {
+    fn every_section_is_parsed_and_trailing_bytes_are_not_consumed() {
         let mut bytes = snapshot();
         bytes.extend([1, 2, 3]);
         let parts = parts(&bytes).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_as_good_as_the_whole() {
+    fn chunked_input_parses_like_contiguous_input() {
         let bytes = snapshot();
         for size in 1..bytes.len() {
             let mut stream = SnapshotStream::new(RECORD_BYTES_MAX);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_identify_the_invalid_part() {
         let whole = snapshot();
         let check = |at: usize, wrong: &[u8], field, kind| {
             let mut bytes = whole.clone();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_without_end_wait_for_their_bytes_and_an_endless_acl_is_refused() {
+    fn huge_counts_wait_for_more_input_and_an_oversized_acl_is_refused() {
         let mut bytes = Vec::new();
         bytes.int(i32::MAX);
         assert_eq!(parts(&bytes), Ok(Vec::new()));

@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn included_files_are_read_and_circles_are_an_error() {
+    fn included_files_are_read_and_cycles_are_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let parts = folder.path().join("parts");
         fs::create_dir(&parts).unwrap();

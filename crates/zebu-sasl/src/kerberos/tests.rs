@@ -88,7 +88,7 @@ fn client_logs_in_and_is_recognized_with_each_encryption_type() {
 }
 
 #[test]
-fn long_reply_comes_by_tcp() {
+fn long_reply_is_fetched_over_tcp() {
     let mut kdc = TestKdc::new(EncryptionType::Aes256Sha1);
     kdc.needs_tcp = true;
     let files = Files::of(&kdc);
@@ -237,7 +237,7 @@ fn replaced_keytab_is_used_and_an_invalid_one_is_not() {
 }
 
 #[test]
-fn first_message_counts_once() {
+fn replayed_first_message_is_refused() {
     let kdc = TestKdc::new(EncryptionType::Aes256Sha1);
     let files = Files::of(&kdc);
     let client = files.log_in(&kdc.start(), "bob").unwrap();

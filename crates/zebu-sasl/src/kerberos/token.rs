@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn framed_message_is_found_again() {
+    fn framed_message_survives_a_round_trip() {
         let token = frame(Content::ApReq, &[7; 300]).unwrap();
         assert_eq!(token[0], 0x60);
         assert_eq!(unframe(Content::ApReq, &token).unwrap(), [7; 300]);

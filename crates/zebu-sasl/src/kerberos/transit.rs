@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn realm_off_the_way_is_refused() {
+    fn realm_outside_the_trust_path_is_refused() {
         for list in [
             "EVIL.ORG",
             "COM",

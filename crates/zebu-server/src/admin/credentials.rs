@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn rights_of_everybody_do_not_count() {
+    fn permissions_granted_to_everyone_do_not_count() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let replica = server.shared.replica.read();

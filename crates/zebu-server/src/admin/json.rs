@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn form_is_that_of_java() {
+    fn json_format_matches_java() {
         let inner = Json::object([("sid", 3.into()), ("one", Json::Decimal(2.0))]);
         let value = Json::object([
             ("digests", Json::List(vec![inner.clone(), inner])),

@@ -325,7 +325,7 @@ mod tests {
 
     /// The expected lines were written by a Java server.
     #[test]
-    fn text_is_that_of_java() {
+    fn line_format_matches_java() {
         let created = Target {
             mode: Some(CreateMode::EphemeralSequential),
             ..target("/app/members/m-0000000000")

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn another_group_may_do_what_everybody_may_do() {
+    fn a_different_group_gets_only_the_world_permissions() {
         for (mode, expected) in [(0o640, 0o600), (0o644, 0o644), (0o660, 0o600), (0o100_664, 0o644)] {
             assert_eq!(for_another_group(mode), expected, "{mode:o}");
         }

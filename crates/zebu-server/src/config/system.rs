@@ -412,7 +412,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_variable_panics(text in any::<String>()) {
+        fn arbitrary_variables_never_cause_a_panic(text in any::<String>()) {
             let _ = SystemProperties::from_environment(|_| Some(text.clone())).collect(None);
         }
 

@@ -216,7 +216,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_panic(bytes in any::<Vec<u8>>()) {
+        fn arbitrary_bytes_never_cause_a_panic(bytes in any::<Vec<u8>>()) {
             let _ = Text::decode(bytes).whole();
         }
 

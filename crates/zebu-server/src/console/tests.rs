@@ -240,7 +240,7 @@ fn node_is_read_only_as_its_acl_permits() {
 }
 
 #[test]
-fn children_come_in_sorted_portions() {
+fn children_are_returned_in_sorted_batches() {
     let trial = Trial::start();
     for name in ["c", "a", "d", "b"] {
         trial.create(&format!("/{name}&access=open"), "");
@@ -274,7 +274,7 @@ fn clients_and_watches_are_listed() {
 }
 
 #[test]
-fn wrong_requests_are_explained() {
+fn invalid_requests_are_explained() {
     let trial = Trial::start();
     for (method, document, status) in [
         (Method::GET, "nothing", 404),

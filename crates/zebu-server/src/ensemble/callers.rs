@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_is_known_by_its_first_bytes() {
+    fn incoming_connections_are_classified_by_their_first_bytes() {
         let cases: [(&[u8], CallerKind); 12] = [
             (b"", CallerKind::Probe),
             (b"ruok", CallerKind::Probe),

@@ -199,7 +199,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_of_a_name_that_does_not_answer_hides_no_other() {
+    async fn an_unresponsive_address_does_not_block_other_addresses_of_the_host() {
         let listener = TcpListener::bind("127.91.0.2:0").unwrap();
         let alive = listener.local_addr().unwrap();
         let (silent, _open) = firewalled();

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_time_that_a_nameserver_takes_is_not_the_leaders() {
+    async fn dns_lookup_time_does_not_count_toward_the_leader_timeout() {
         let (leader, _listener) = leader();
         let (answer, answers) = channel::<()>();
         let (asked, mut is_asked) = tokio::sync::mpsc::unbounded_channel();
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_observer_gets_to_the_leader_past_followers_that_do_not_answer() {
+    async fn an_observer_skips_unresponsive_followers_and_reaches_the_leader() {
         let (leader, _listener) = leader();
         let ((a, _a), (b, _b)) = (firewalled(), firewalled());
         let routes = [route(1, &[a]), route(2, &[refusing(), b]), route(3, &[leader])];
@@ -415,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_has_connect_to_learner_master_limit_to_answer() {
+    fn the_leader_must_answer_within_connect_to_learner_master_limit() {
         let mut config = Config::for_test(Path::new("/"));
         let leader = [route(1, &[])];
         assert_eq!(patience(&config, &leader).answer, PATIENCE.answer);
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_that_is_gone_is_given_up() {
+    async fn connection_attempts_to_a_dead_leader_are_abandoned() {
         let gone = refusing();
         let routes = [route(1, std::slice::from_ref(&gone))];
         let connected = connect(&routes, &Arc::default(), |_| Ok(()), &Arc::default(), PATIENCE).await;

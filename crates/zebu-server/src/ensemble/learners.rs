@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn queues_of_links_that_stand_still_own_next_to_nothing_of_a_broadcast() {
+    async fn queues_of_stalled_links_hold_almost_no_private_copy_of_a_broadcast() {
         let (mut learners, _sockets) = learners(3).await;
         inform(&mut learners, 0..40_000);
         for (_, link) in learners.iter() {
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn among_many_observers_only_those_with_writing_clients_are_sent_to_at_once() {
+    async fn with_many_observers_only_those_with_writing_clients_are_flushed_immediately() {
         let (mut few, _sockets) = learners(3).await;
         inform(&mut few, 0..1);
         assert_eq!((sent(&few), few.deadline()), (vec![1; 3], None));
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn passive_observers_take_turns_of_a_millisecond_until_all_have_everything() {
+    async fn passive_observers_are_flushed_in_millisecond_turns_until_all_are_up_to_date() {
         let (mut learners, _sockets) = learners(5).await;
         inform(&mut learners, 0..1);
         learners.take_turns(NOW);
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn learners_get_their_own_packets_and_those_for_all_in_order() {
+    async fn learners_receive_direct_and_broadcast_packets_in_order() {
         let (mut learners, mut sockets) = learners(2).await;
         let [one, two] = [0, 1].map(LearnerId);
         let mut expected = [Vec::new(), Vec::new()];

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_is_open_at_each_address_of_its_name_that_the_machine_has() {
+    async fn a_port_is_bound_on_every_local_address_of_its_host_name() {
         // `192.0.2.1` is reserved for documentation, so no machine can bind it. The test also lists one loopback
         // address twice.
         let nobodys = IpAddr::from([192, 0, 2, 1]);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_is_open_everywhere_is_so_for_both_families() {
+    async fn a_wildcard_port_accepts_ipv4_and_ipv6() {
         let place = place(&[Ipv4Addr::UNSPECIFIED.into()]);
         let port = place.0.port;
         let opened = open(&[place], &[]);
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_place_where_the_port_is_not_open_is_named() {
+    async fn an_address_that_cannot_be_bound_is_reported() {
         let unknown = (HostPort::new("unknown", 1), Err(io::ErrorKind::NotFound.into()));
         let opened = open(&[unknown, place(&LOOPBACK)], &[]);
         assert!(!opened.listeners.is_empty());

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_are_served_at_the_address_of_a_name_that_the_configuration_file_would_mean() {
+    fn client_host_name_resolves_as_it_does_in_the_configuration_file() {
         let [six, four] = ["[::1]:0", "127.0.0.1:0"].map(|address| address.parse::<SocketAddr>().unwrap());
         let at = |host| Listen { host, port: 2181 };
         assert_eq!(listen_at(&[six, four], 2181), at(Some(four.ip())));

@@ -70,7 +70,7 @@ async fn pass_message(from: &Protection, to: &Protection) -> Result<Vec<u8>, Unp
 }
 
 #[tokio::test]
-async fn each_step_to_tls_accepts_the_step_before_and_after() {
+async fn each_tls_migration_step_interoperates_with_adjacent_steps() {
     let authority = Authority::new();
     let files = authority.issue("127.0.0.1");
     let steps = [
@@ -228,7 +228,7 @@ pub(super) fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Prote
 }
 
 #[tokio::test]
-async fn each_step_to_sasl_accepts_the_step_before_and_after() {
+async fn each_sasl_migration_step_interoperates_with_adjacent_steps() {
     let steps = [
         Protection::default(),
         sasl("x", false, false),

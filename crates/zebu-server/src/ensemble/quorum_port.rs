@@ -545,7 +545,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn probes_of_the_port_are_no_events_in_the_log() {
+    async fn port_probes_cause_no_warnings() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let listener = listener(&server);

@@ -108,7 +108,7 @@ impl Voters {
 /// After losing its leader, a follower must skip the leader's stale messages in its queue. The disconnect event is
 /// queued after them, so handling them all first would mean serving clients without a leader.
 #[test]
-fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
+fn backlog_from_a_lost_leader_is_discarded() {
     let voters = Voters::start(2);
     let follower = &voters.servers[1 - voters.leader()];
     let mut client = Client::new(follower.client_address(), 30_000);
@@ -144,7 +144,7 @@ fn what_a_leader_said_long_ago_is_not_gone_through_when_it_is_gone() {
 /// A leader resumes after a pause. It first handles a write, and only then notices that it has lost its followers. The
 /// write is already in its log, so it must also be part of the history that this server reports in the next election.
 #[test]
-fn what_a_leader_prepares_last_belongs_to_its_history() {
+fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
     let voters = Voters::start(2);
     let leads = voters.leader();
     let (leader_of_now, follower) = (&voters.servers[leads], &voters.servers[1 - leads]);
@@ -179,7 +179,7 @@ fn what_a_leader_prepares_last_belongs_to_its_history() {
 /// The ensemble keeps working while the leader's disk is blocked: the other two voters form a quorum, and acknowledge
 /// transactions that the leader has not yet written to disk.
 #[test]
-fn an_ensemble_goes_on_while_the_disk_of_its_leader_does_nothing() {
+fn an_ensemble_makes_progress_while_the_leaders_disk_is_stalled() {
     let voters = Voters::start(3);
     let leads = voters.leader();
     let follower = &voters.servers[(leads + 1) % 3];

@@ -220,7 +220,7 @@ mod tests {
     /// drops its own Tokio runtime, and Tokio normally panics if that happens inside a task. A failed start must also
     /// unlock the data directory for the next attempt.
     #[tokio::test]
-    async fn a_task_can_try_again_and_again_to_start_a_member_whose_election_port_is_taken() {
+    async fn an_async_task_can_retry_starting_a_member_whose_election_port_is_in_use() {
         let dir = tempfile::tempdir().unwrap();
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut config = Config::for_test(dir.path());

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_told_soon_and_then_every_minute() {
+    fn an_outage_is_logged_early_and_then_every_minute() {
         let mut unserved = Unserved::begin(Millis(1000));
         let mut told = Vec::new();
         for now in (1000..200_000).step_by(500).map(Millis) {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_needed_is_said_in_numbers_where_there_are_any() {
+    fn the_required_quorum_is_given_as_a_number_where_possible() {
         let list = |text: &str| Arc::new(QuorumConfig::parse(text).unwrap());
         let three = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
         assert_eq!(needed(&Members::new(list(three))), "2 of 3");

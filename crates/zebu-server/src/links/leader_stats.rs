@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_those_of_one_leadership() {
+    fn proposal_sizes_are_reset_for_each_leadership_term() {
         let stats = LeaderStats::new();
         assert_eq!(stats.proposals(), Sizes::NONE);
         stats.proposed([30, 10, 20].into_iter());

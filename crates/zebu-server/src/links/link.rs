@@ -600,7 +600,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_socket_takes_is_sent_without_the_task() {
+    async fn data_that_fits_in_the_socket_is_sent_without_the_writer_task() {
         let (link, _socket, mut other) = link().await;
         assert!(link.send(|out| out.extend(b"one")));
         assert!(link.send(|out| out.extend(b", two")));
@@ -730,7 +730,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_that_is_given_up_is_closed_though_the_node_still_holds_it() {
+    async fn an_abandoned_connection_is_closed_although_the_node_still_holds_it() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (link, socket, mut other) = link().await;

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_cannot_be_looked_up_is_where_it_was() {
+    async fn a_failed_lookup_keeps_the_last_known_address() {
         let (answer, names) = nameserver();
         answer
             .send(Ok(vec![address("127.0.0.1:0"), address("[::1]:0")]))
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_that_hangs_keeps_nobody_from_another_address() {
+    async fn a_hanging_lookup_does_not_block_other_addresses() {
         let (_answer, names) = nameserver();
         let found = find(&names, &["zk1:7", "127.0.0.1:7", "[::1]:7"], LONG).await;
         assert!(found[0].is_err());
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_that_callers_make_up_are_not_kept_for_ever() {
+    async fn host_names_supplied_by_peers_are_not_cached_forever() {
         let names = Arc::new(Names::new(|_| Ok(vec![address("127.0.0.1:0")])));
         for number in 0..=NAMES_MAX {
             names.learn(&format!("made-up-{number}"), Ok(vec![address("127.0.0.1:0")]));

@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reset_leaves_what_java_leaves() {
+    fn reset_keeps_the_same_values_as_java() {
         let stats = ServerStats::default();
         let kept = [
             &stats.requests.auth_failed,

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_many_reads_counts_although_few_are_looked_at() {
+    fn every_read_is_counted_although_few_are_sampled() {
         let namespaces = Namespaces::default();
         let request = text("/app");
         for count in [1, 7, 100, 256] {

@@ -132,7 +132,7 @@ mod tests {
     use crate::{Config, Server};
 
     #[tokio::test]
-    async fn value_is_memory_of_its_replies_once_the_tree_has_replaced_it() {
+    async fn value_counts_as_reply_memory_once_the_tree_has_replaced_it() {
         let in_tree = Value::from(&vec![7; 100_000][..]);
         let conns = [conn(1).await, conn(2).await].map(Arc::new);
         for conn in &conns {

@@ -227,7 +227,7 @@ mod tests {
     use crate::{Config, Server};
 
     #[test]
-    fn only_connections_to_the_port_of_the_asker_are_listed() {
+    fn only_connections_to_the_queried_port_are_listed() {
         let dir = tempfile::tempdir().unwrap();
         let authority = Authority::new();
         let mut config = Config::for_test(dir.path());

@@ -96,7 +96,7 @@ fn probes_are_answered() {
 }
 
 #[test]
-fn taken_port_is_only_a_warning() {
+fn port_in_use_is_only_a_warning() {
     let (_running, address) = start_with_port(|_| {});
     let other = start(|config| {
         config.admin.enabled = true;
@@ -320,7 +320,7 @@ fn callers_with_a_password_may_use_any_name_of_the_server() {
 }
 
 #[test]
-fn snapshots_need_a_right_of_the_callers_own() {
+fn snapshots_require_a_permission_granted_specifically_to_the_caller() {
     let (_running, address) = start_with_superuser();
     for command in [
         "GET /commands/snapshot",

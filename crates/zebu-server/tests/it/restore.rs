@@ -65,7 +65,7 @@ fn assert_no_leftover(data_dir: &Path) {
 }
 
 #[test]
-fn restored_data_is_there_after_a_restart() {
+fn restored_data_survives_a_restart() {
     let (running, address) = start_with_superuser();
     let mut client = Client::new(running.address, 30_000);
     client.create("/a", b"before", PERSISTENT);

@@ -422,7 +422,7 @@ mod tests {
     /// Regression test. The checker wrongly reported a violation when a leader was slow to learn that a quorum had
     /// stored its history. Found by a random simulation of seven voters (`campaign --plan seven`, seed 84443).
     #[test]
-    fn a_leader_may_hear_late_that_a_quorum_has_its_history() {
+    fn a_leader_may_learn_late_that_a_quorum_has_its_history() {
         let (old, late, new) = (Sid(1), Sid(2), Sid(3));
         let commit = |checker: &mut Checker, epoch, leader| {
             let zxid = Zxid::epoch_start(Epoch(epoch)).next();

@@ -6,7 +6,7 @@ use crate::{holds, plan, with_seeds, write};
 
 /// A lagging follower receives the leader's history. In each run, the follower's disk fails at a different operation.
 #[test]
-fn crashes_between_the_durable_steps_of_a_history() {
+fn ensemble_survives_crashes_between_the_durable_steps_of_a_synchronization() {
     for operation in 0..40 {
         for both in [false, true] {
             let run = || {
@@ -31,7 +31,7 @@ fn crashes_between_the_durable_steps_of_a_history() {
 }
 
 #[test]
-fn disks_fail_at_each_operation() {
+fn ensemble_survives_a_disk_failure_at_each_operation() {
     for fault in [Fault::Error, Fault::Full, Fault::Crash] {
         for operation in 0..25 {
             for is_leader in [true, false] {
@@ -53,7 +53,7 @@ fn disks_fail_at_each_operation() {
 /// The servers elect a new leader and save its epoch in their epoch files. In each run, a crash interrupts them at a
 /// different disk operation, so that only some of the files are updated.
 #[test]
-fn crashes_between_the_files_of_the_epochs() {
+fn ensemble_survives_crashes_between_epoch_file_writes() {
     for operation in 0..30 {
         let run = || {
             let mut ensemble = Ensemble::serving(operation, plan(3))?;
@@ -75,7 +75,7 @@ fn crashes_between_the_files_of_the_epochs() {
 /// All servers lose power at once. Each run leaves a little more time between the last accepted write and the power
 /// failure.
 #[test]
-fn the_power_of_all_fails() {
+fn ensemble_survives_a_power_failure_on_all_servers() {
     holds(
         plan(3),
         |seed, plan| {
@@ -187,7 +187,7 @@ fn leaders_on_nearly_full_disks_make_way_for_the_only_server_with_room() {
 /// A server's disk stalls, and the other servers commit transactions without it. The server drops out of the ensemble
 /// before unlogged transactions fill its memory.
 #[test]
-fn a_server_whose_disk_stands_still_makes_way_for_others() {
+fn a_server_with_a_stalled_disk_makes_way_for_others() {
     let plan = Plan {
         observers: 1,
         unlogged_bytes_max: 4000,
@@ -217,7 +217,7 @@ fn a_server_whose_disk_stands_still_makes_way_for_others() {
 /// An operator stops a learner while the leader's clients write continuously. New proposals keep arriving before the
 /// learner's disk has finished the previous ones, but the learner must still stop promptly.
 #[test]
-fn a_learner_ends_soon_although_clients_of_others_write() {
+fn a_learner_stops_promptly_while_clients_write_through_other_servers() {
     /// How long each write to the learner's disk takes.
     const FLUSH_MS: u64 = 60;
     let plan = Plan {

@@ -5,7 +5,7 @@ use zebu_sim::{Bug, Ensemble, Fault, Plan, Violation};
 use crate::{holds, orders, plan, with_seeds, write};
 
 #[test]
-fn cold_starts_in_all_orders() {
+fn ensemble_cold_starts_in_any_order() {
     for voters in [3, 5] {
         for (seed, order) in (0..).zip(orders(voters)) {
             let start = |is_staggered: bool| {
@@ -39,7 +39,7 @@ fn cold_starts_in_all_orders() {
 }
 
 #[test]
-fn a_leader_ends_after_the_acknowledgements_and_before_any_commit() {
+fn writes_survive_a_leader_crash_between_acknowledgement_and_commit() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -103,7 +103,7 @@ fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) 
 }
 
 #[test]
-fn a_leader_logs_alone_and_returns() {
+fn a_leader_rejoins_with_transactions_that_only_it_logged() {
     for (common, next) in [(3, 0), (3, 2), (0, 0), (0, 2)] {
         let alone = Alone {
             common,
@@ -115,7 +115,7 @@ fn a_leader_logs_alone_and_returns() {
 }
 
 #[test]
-fn what_a_leader_logged_alone_is_taken_out_of_its_snapshot() {
+fn transactions_that_only_the_leader_logged_are_removed_from_its_snapshot() {
     let alone = Alone {
         common: 3,
         next: 0,
@@ -131,7 +131,7 @@ fn what_a_leader_logged_alone_is_taken_out_of_its_snapshot() {
 /// A Java leader may order a learner to truncate its log to the start of an epoch, although no transaction has that
 /// zxid.
 #[test]
-fn the_target_of_a_truncation_is_not_there() {
+fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
     let alone = Alone {
         common: 0,
         next: 0,
@@ -148,7 +148,7 @@ fn the_target_of_a_truncation_is_not_there() {
 /// Java server, and must discard that transaction. Its log has no earlier transaction to truncate back to. In one case,
 /// nothing had been committed yet. In the other case, the committed transactions are only in a snapshot.
 #[test]
-fn a_java_server_never_keeps_what_it_logged_alone() {
+fn a_java_server_never_keeps_transactions_that_only_it_logged() {
     for has_snapshot in [false, true] {
         let scenario = |seed: u64, plan: Plan| {
             let mut ensemble = Ensemble::new(seed, plan);
@@ -193,7 +193,7 @@ fn a_java_server_never_keeps_what_it_logged_alone() {
 /// A learner's connection breaks during a synchronization. Each run breaks it after a different packet. Then another
 /// server becomes leader.
 #[test]
-fn connections_end_at_each_packet_of_a_synchronization() {
+fn synchronization_survives_a_disconnect_at_each_packet() {
     for packets in 0..30 {
         for is_wiped in [false, true] {
             let run = || {
@@ -220,7 +220,7 @@ fn connections_end_at_each_packet_of_a_synchronization() {
 
 /// When the zxid counter runs out, the leader hands over leadership without a long interruption.
 #[test]
-fn the_counter_ends() {
+fn a_new_epoch_begins_when_the_zxid_counter_runs_out() {
     let plan = Plan {
         counter_end: Some(20),
         ..plan(3)

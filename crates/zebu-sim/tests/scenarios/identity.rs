@@ -7,7 +7,7 @@ use crate::{plan, with_seeds, write};
 /// A second server runs with an existing member's id. The two keep displacing each other's connections, but the other
 /// servers continue to work.
 #[test]
-fn two_servers_with_one_id() {
+fn invariants_hold_when_two_servers_share_an_id() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -27,7 +27,7 @@ fn two_servers_with_one_id() {
 /// A follower's data directory is replaced with a copy of another server's. The copy is up to date, so the ensemble
 /// must not lose any data.
 #[test]
-fn a_server_with_the_files_of_another_one() {
+fn invariants_hold_when_a_server_starts_with_another_servers_files() {
     for of_leader in [false, true] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;

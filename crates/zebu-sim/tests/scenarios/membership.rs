@@ -54,7 +54,7 @@ fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Vi
 }
 
 #[test]
-fn every_kind_of_change_while_somebody_fails() {
+fn every_kind_of_reconfiguration_survives_a_server_failure() {
     let changes: [&[Part]; 8] = [
         &[Join(3)],
         &[Leave(0)],
@@ -88,7 +88,7 @@ fn every_kind_of_change_while_somebody_fails() {
 /// completes. If it fails too, the other servers continue without the change, and both failed servers discard the
 /// change when they return.
 #[test]
-fn a_change_that_a_minority_has() {
+fn ensemble_converges_after_a_change_reaches_only_a_minority() {
     for follower_is_lost in [true, false] {
         with_seeds(|seed| {
             let plan = Plan {
@@ -150,7 +150,7 @@ fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
 
 /// The leader is removed from the ensemble. Its designated successor fails at the same moment.
 #[test]
-fn the_leader_leaves_and_its_successor_is_dead() {
+fn ensemble_recovers_when_the_leader_leaves_and_its_successor_is_dead() {
     for ms in [0, 5, 10, 15, 20, 30, 50] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(
@@ -178,7 +178,7 @@ fn the_leader_leaves_and_its_successor_is_dead() {
 /// An operator writes a joining server's initial configuration, which may be incomplete. That configuration has no
 /// version number, so the ensemble's committed configuration replaces it.
 #[test]
-fn joiners_with_lists_that_are_wrong_or_not_whole() {
+fn servers_join_despite_wrong_or_incomplete_member_lists() {
     for lists in [
         [&[0, 3][..], &[1, 4]],
         [&[2, 3, 4], &[2, 3, 4, 5]],
@@ -209,7 +209,7 @@ fn joiners_with_lists_that_are_wrong_or_not_whole() {
 /// While an observer is disconnected, all the voters listed in its configuration leave the ensemble. In Java ZooKeeper,
 /// the observer would never find the ensemble again.
 #[test]
-fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
+fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, changing())?;
         let leader = ensemble.leader()?;
@@ -235,7 +235,7 @@ fn an_observer_that_knows_only_voters_that_have_left_gets_the_present_list() {
 /// configuration lists server 0 as the only voter. Both servers now lack the address of any current voter. They must
 /// fetch the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
 #[test]
-fn a_joiner_that_hears_an_outdated_configuration_finds_the_ensemble() {
+fn a_joiner_that_receives_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, changing())?;
         let leader = ensemble.leader()?;

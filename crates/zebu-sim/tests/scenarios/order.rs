@@ -22,7 +22,7 @@ fn a_leader_with_a_stalled_disk_holds_up_nobody() {
 
 /// An operator stops the leader. The followers' clients still get replies to all writes that the leader committed.
 #[test]
-fn a_leader_that_ends_sends_its_last_commits() {
+fn a_stopping_leader_sends_its_last_commits() {
     let scenario = |seed: u64, plan: Plan| {
         for later_ms in 0..20 {
             let mut ensemble = Ensemble::serving(seed * 100 + later_ms, plan)?;
@@ -48,7 +48,7 @@ fn a_leader_that_ends_sends_its_last_commits() {
 
 /// A learner takes longer than `initLimit` to receive a large tree. The leader waits, and the learner eventually joins.
 #[test]
-fn a_tree_may_take_longer_than_init_limit() {
+fn a_snapshot_transfer_may_take_longer_than_init_limit() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
@@ -77,7 +77,7 @@ fn a_tree_may_take_longer_than_init_limit() {
 /// The leader's only running follower is so far behind that it needs a copy of the whole tree. The leader must not step
 /// down during the transfer.
 #[test]
-fn a_quorum_that_needs_a_large_tree_comes_together() {
+fn a_quorum_forms_although_it_needs_a_large_snapshot() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
@@ -108,7 +108,7 @@ fn a_quorum_that_needs_a_large_tree_comes_together() {
 /// While a server is paused, messages from other servers wait in its sockets. The server must not treat the senders as
 /// silent.
 #[test]
-fn a_paused_leader_reads_before_it_judges() {
+fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;

@@ -42,7 +42,7 @@ fn a_session_expires_while_leaders_change() {
 /// A client reconnects to another server shortly before or after its session expires. Either the session continues with
 /// all its nodes, or the session and all its nodes are gone.
 #[test]
-fn a_client_comes_back_when_its_session_expires() {
+fn a_client_reconnects_just_as_its_session_expires() {
     let scenario = |seed: u64, plan: Plan| {
         for back_ms in (1800..2700).step_by(50) {
             let mut ensemble = Ensemble::serving(seed * 1000 + back_ms, plan)?;
@@ -67,7 +67,7 @@ fn a_client_comes_back_when_its_session_expires() {
 
 /// A client moves quickly from server to server, each time with requests in flight.
 #[test]
-fn a_client_moves_with_requests_on_their_way() {
+fn a_client_moves_with_requests_in_flight() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         // Half of the clients restart their xid numbering on each connection.
@@ -106,7 +106,7 @@ fn a_client_moves_with_requests_on_their_way() {
 
 /// A client sends create requests before and after `closeSession`. Then its connection breaks.
 #[test]
-fn a_session_ends_with_creates_on_their_way() {
+fn a_session_ends_with_creates_in_flight() {
     for breaks_ms in 0..30 {
         for at_leader in [true, false] {
             let run = || {
@@ -142,7 +142,7 @@ fn a_session_ends_with_creates_on_their_way() {
 /// A client closes its session and reconnects to the leader. The leader may refuse the session as soon as it decides to
 /// close it, even before proposing the closing transaction.
 #[test]
-fn a_client_comes_back_when_the_end_of_its_session_is_decided() {
+fn a_client_reconnects_while_its_session_is_being_closed() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -206,7 +206,7 @@ fn a_local_session_becomes_global() {
 /// A client creates sequential nodes, interleaved with multis, some of which fail partway through. In each run, a
 /// server loses power at a different moment.
 #[test]
-fn multis_that_fail_between_sequential_creates() {
+fn sequential_creates_stay_consistent_around_failed_multis() {
     for crash_ms in 0..20 {
         for is_leader in [true, false] {
             let run = || {

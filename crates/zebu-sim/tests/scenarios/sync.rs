@@ -29,7 +29,7 @@ fn change(ensemble: &mut Ensemble, client: usize, round: usize) {
 /// The leader sends the whole tree while clients continue to make all kinds of changes. In each run, the learner's disk
 /// fails at a different operation while the learner replaces its data with this tree.
 #[test]
-fn a_tree_that_changes_while_it_is_sent() {
+fn a_learner_syncs_from_a_tree_that_changes_during_the_transfer() {
     let scenario = |operation: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(operation, plan)?;
         let leader = ensemble.leader()?;
@@ -64,7 +64,7 @@ fn a_tree_that_changes_while_it_is_sent() {
 /// A server has caught up by receiving a snapshot, so its log lacks the transactions in that snapshot. It then becomes
 /// leader and must synchronize a server that needs some of those transactions.
 #[test]
-fn a_log_with_a_hole_is_not_sent_across_it() {
+fn a_diff_never_spans_a_gap_in_the_log() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let first = ensemble.leader()?;
@@ -112,7 +112,7 @@ fn comes_back_under_load(seed: u64, plan: Plan) -> Result<(), Violation> {
 }
 
 #[test]
-fn proposals_and_commits_around_newleader() {
+fn proposals_and_commits_around_newleader_are_not_lost() {
     holds(
         plan(3),
         comes_back_under_load,
@@ -123,7 +123,7 @@ fn proposals_and_commits_around_newleader() {
 /// In some Java releases, followers acknowledge each transaction individually during synchronization, before they
 /// acknowledge `NEWLEADER`.
 #[test]
-fn acknowledgements_come_before_that_of_newleader() {
+fn proposals_may_be_acknowledged_before_newleader() {
     let scenario = |seed: u64, plan: Plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         ensemble.acknowledge_early();

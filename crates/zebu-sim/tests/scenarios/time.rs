@@ -65,7 +65,7 @@ fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
 }
 
 #[test]
-fn one_direction_of_one_link_is_lost() {
+fn ensemble_survives_a_one_way_link_failure() {
     for from_leader in [false, true] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
@@ -90,7 +90,7 @@ fn one_direction_of_one_link_is_lost() {
 
 /// The leader disconnects a follower that is too slow. The follower returns later.
 #[test]
-fn a_slow_follower() {
+fn ensemble_tolerates_a_slow_follower() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -109,7 +109,7 @@ fn a_slow_follower() {
 
 /// A server with zero weight can follow, but never becomes leader.
 #[test]
-fn groups_and_a_server_without_weight() {
+fn group_quorums_work_with_a_zero_weight_server() {
     with_seeds(|seed| {
         let plan = Plan {
             groups: &[&[1, 1, 0], &[1, 1, 1], &[1]],
@@ -134,7 +134,7 @@ fn groups_and_a_server_without_weight() {
 }
 
 #[test]
-fn clocks_jump_and_servers_stop_for_a_while() {
+fn ensemble_survives_clock_jumps_and_server_pauses() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(5))?;
         for round in 0..6 {
@@ -153,7 +153,7 @@ fn clocks_jump_and_servers_stop_for_a_while() {
 
 /// If an operator stops a server, its clients are interrupted only briefly, even if the server is the leader.
 #[test]
-fn a_leader_that_is_told_to_end_is_replaced_at_once() {
+fn a_leader_that_shuts_down_is_replaced_immediately() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
@@ -172,7 +172,7 @@ fn a_leader_that_is_told_to_end_is_replaced_at_once() {
 /// Election messages are lost, duplicated, delayed and reordered. Some arrive just after a server has stopped waiting
 /// for votes and decided on a leader.
 #[test]
-fn notifications_are_lost_doubled_and_late() {
+fn elections_survive_lost_duplicated_and_delayed_notifications() {
     for voters in [3, 5] {
         holds(
             plan(voters),
@@ -230,7 +230,7 @@ fn voters_leave_a_leader_before_its_epoch_begins() {
 /// A follower takes almost `initLimit`, or longer, to receive and log its missing transactions. The ensemble serves
 /// clients without this follower until it eventually joins.
 #[test]
-fn a_follower_is_slow_to_take_a_history_over() {
+fn ensemble_tolerates_a_follower_that_is_slow_to_adopt_the_history() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
@@ -256,7 +256,7 @@ fn a_follower_is_slow_to_take_a_history_over() {
 
 /// Wall clocks jump forward and back. This must have no effect, because timeouts depend only on the monotonic clock.
 #[test]
-fn wall_clocks_are_set() {
+fn ensemble_survives_wall_clock_changes() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;

@@ -85,7 +85,7 @@ fn a_new_epoch_must_begin_with_its_first_transaction() {
 /// A Java server saved its leader's tree as a snapshot, and was killed while overwriting that file with a new snapshot.
 /// The tree's transactions are not in any log.
 #[test]
-fn an_unfinished_snapshot_is_missed_if_the_log_continues_after_it() {
+fn an_unfinished_snapshot_is_an_error_if_the_log_continues_after_it() {
     let unfinished = |zxids: &[i64]| {
         let bench = Bench::new();
         bench.put_log(1..=3);
@@ -138,7 +138,7 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
 /// place of the transactions that a server missed, so those transactions never reach the local log. If such a snapshot
 /// is damaged, recovery must fail unless the log is known to have no gap.
 #[test]
-fn a_damaged_snapshot_from_the_start_of_an_epoch_is_missed_unless_the_log_is_complete() {
+fn a_damaged_snapshot_from_the_start_of_an_epoch_is_an_error_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
         let bench = Bench::new();
         log(&bench);
@@ -417,7 +417,7 @@ fn recovery_fails_if_all_snapshots_are_damaged() {
 /// An operator restores a backup that consists of a single snapshot, and the copy is interrupted. If recovery accepted
 /// this, the server would start with an empty database and vote.
 #[test]
-fn an_incomplete_snapshot_without_any_other_data_is_no_new_database() {
+fn an_incomplete_snapshot_alone_is_not_treated_as_a_new_database() {
     for (compression, suffix) in [(Compression::None, ""), (Compression::Gz, ".gz")] {
         let bench = Bench::without_snapshot();
         let options = StoreOptions {

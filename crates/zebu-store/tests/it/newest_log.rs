@@ -101,7 +101,7 @@ fn a_log_file_without_a_flushed_transaction_is_not_required() {
 
 /// If only the snapshot disk is full, logging continues on the log disk.
 #[test]
-fn a_full_disk_of_the_snapshots_does_not_stop_the_log() {
+fn a_full_snapshot_disk_does_not_stop_the_log() {
     let mut survived = 0;
     for operation in 0.. {
         let disk = SimDisk::new(1);

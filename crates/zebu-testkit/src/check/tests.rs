@@ -15,7 +15,7 @@ fn properties(report: &Report) -> BTreeSet<Property> {
 }
 
 #[test]
-fn histories_of_a_right_store_check_out() {
+fn histories_of_a_correct_store_pass() {
     let mut resolved = 0;
     let mut holds = 0;
     let mut syncs = 0;
@@ -91,12 +91,12 @@ fn two_writes_with_one_zxid_are_found() {
 }
 
 #[test]
-fn an_ephemeral_node_that_goes_too_early_is_found() {
+fn an_ephemeral_node_deleted_too_early_is_found() {
     is_found(Plant::LostEphemeral);
 }
 
 #[test]
-fn an_ephemeral_node_that_stays_is_found() {
+fn an_ephemeral_node_that_outlives_its_session_is_found() {
     is_found(Plant::LeftEphemeral);
 }
 
@@ -238,7 +238,7 @@ fn two_writes_that_made_the_same_version_are_found() {
 }
 
 #[test]
-fn an_unanswered_delete_and_create_may_have_begun_again() {
+fn an_unanswered_delete_and_create_may_have_reset_the_version() {
     let unanswered = |sent_ns, request| record(sent_ns, request, Outcome::Unknown);
     let delete = |version| Request::Delete {
         path: "/a".to_owned(),
@@ -299,7 +299,7 @@ fn half_of_a_multi_is_found() {
 }
 
 #[test]
-fn a_refusal_that_does_not_fit_is_found() {
+fn an_unjustified_refusal_is_found() {
     let refused = |code| Outcome::Refused {
         zxid: 9,
         code,
@@ -426,7 +426,7 @@ fn a_session_does_not_expire_before_its_timeout() {
 }
 
 #[test]
-fn a_node_outlives_its_ttl_only() {
+fn a_ttl_node_may_be_deleted_only_after_its_ttl() {
     assert!(
         check(&fleeting(Mode::Ttl(900), 0, [false, false]))
             .violations

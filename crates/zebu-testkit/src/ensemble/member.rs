@@ -424,7 +424,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn configuration_names_all_places() {
+    fn configuration_lists_all_addresses() {
         let places = Place::loopback(2181, 2);
         let setup = Setup {
             lines: vec!["snapCount=500".to_owned()],

@@ -265,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_around_some_goes_both_ways_and_leaves_them_together() {
+    fn a_partition_blocks_both_directions_and_keeps_the_isolated_group_connected() {
         let cuts = Cut::around(&[0, 1], 3);
         let expected: BTreeSet<Cut> = [(0, 2), (2, 0), (1, 2), (2, 1)]
             .map(|(from, to)| Cut::hosts(from, to))

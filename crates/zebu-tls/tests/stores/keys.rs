@@ -26,7 +26,7 @@ const RSA: [&str; 3] = ["CN=rsa,O=Acme", "CN=middle,O=Acme", "CN=root"];
 const EC: [&str; 1] = ["CN=ec,O=Acme"];
 
 #[test]
-fn pkcs12_stores_of_all_makers_open() {
+fn pkcs12_stores_from_all_tools_open() {
     for name in [
         "keytool.p12",
         "keytool-legacy.p12",
@@ -54,7 +54,7 @@ fn all_stores_have_the_same_key() {
 }
 
 #[test]
-fn content_decides_about_the_format() {
+fn format_is_detected_from_the_content() {
     let folder = tempfile::tempdir().unwrap();
     for (from, to) in [
         ("keytool.p12", "a.jks"),
@@ -289,7 +289,7 @@ fn expired_certificate_is_used_only_if_there_is_no_other() {
 }
 
 #[test]
-fn certificate_that_ends_soon_is_reported() {
+fn certificate_that_expires_soon_is_reported() {
     let validity = store("expired.pem", "").load_key().unwrap().validity;
     let before = |days: u64| validity.at(validity.not_after - Duration::from_secs(days * 24 * 3600));
     assert_eq!(before(365), Lifetime::Valid);

@@ -7,7 +7,7 @@ use zebu_tls::Problem;
 use crate::{PASSWORD, path, store, store_at, subjects};
 
 #[test]
-fn trust_stores_of_all_makers_open() {
+fn trust_stores_from_all_tools_open() {
     for name in ["keytool-trust.p12", "keytool-trust.jks", "openssl-trust.p12"] {
         let mut subjects = subjects(&store(name, PASSWORD).load_authorities().unwrap());
         subjects.sort();
@@ -58,7 +58,7 @@ fn chain_of_a_private_key_is_not_trusted() {
 }
 
 #[test]
-fn damaged_certificate_is_named_by_its_place() {
+fn damaged_certificate_is_reported_with_its_position() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("ca.pem");
     let good = fs::read_to_string(path("root.pem")).unwrap();

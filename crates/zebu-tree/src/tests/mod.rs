@@ -163,7 +163,7 @@ fn closing_a_session_deletes_ephemerals_still_in_flight() {
 }
 
 #[test]
-fn checks_have_the_order_of_java() {
+fn checks_run_in_the_same_order_as_in_java() {
     let mut bench = Bench::new(Settings::default());
     bench.run(&create("/e", CreateMode::Ephemeral));
     for (request, expected) in [

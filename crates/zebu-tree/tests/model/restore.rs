@@ -123,7 +123,7 @@ fn persistent(nodes: &BTreeMap<String, NodeDump>, settings: &Settings) -> BTreeM
 }
 
 #[test]
-fn restored_tree_is_that_of_the_snapshot() {
+fn restored_tree_matches_the_snapshot() {
     each_seed(300, |random| {
         let settings = random::settings(random);
         let wanted = random_tree(random, settings.clone(), QuotaNodes::Free);
@@ -237,7 +237,7 @@ fn with_used_queue(settings: Settings) -> Tree {
 }
 
 #[test]
-fn names_of_sequential_nodes_do_not_come_again() {
+fn names_of_sequential_nodes_are_not_reused() {
     let mut server = Server::new(Tree::new(Settings::default()));
     server.restore(with_used_queue(Settings::default()), &mut Random::new(1));
     server.run(&create("/queue/n-", CreateMode::PersistentSequential, -1));

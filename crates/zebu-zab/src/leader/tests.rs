@@ -678,7 +678,7 @@ fn a_leader_hands_over_once_all_followers_have_all_proposals() {
 }
 
 #[test]
-fn a_leader_hands_over_before_the_counter_ends() {
+fn a_leader_hands_over_before_the_zxid_counter_overflows() {
     let mut bench = Bench::leading();
     bench.leader.counter_end = 2;
     bench.propose(zxid(2, 1));

@@ -229,7 +229,7 @@ fn is_closed(effects: &[LeaderEffect], id: LearnerId) -> bool {
 /// ZOOKEEPER-5088: proposals that the follower received while synchronizing reach the observers once they are
 /// committed.
 #[test]
-fn proposals_from_the_own_synchronization_reach_observers_when_committed() {
+fn proposals_from_the_followers_synchronization_reach_observers_when_committed() {
     let mut follower = Follower::established(10, &[proposal(zxid(2, 1))]);
     assert_eq!(
         follower.observe(OBSERVER, zxid(1, 5)),

@@ -89,7 +89,7 @@ fn settles_at(peer: &mut Peer, now: Millis, from: i64, notification: &Notificati
 /// Found by chaos tests: an elected server could no longer reach a quorum, but still waited out `initLimit` before
 /// starting a new election.
 #[test]
-fn an_elected_server_looks_again_when_no_quorum_can_come() {
+fn an_elected_server_restarts_the_election_when_no_quorum_is_possible() {
     let mut peer = elected();
     assert!(!settles(&mut peer, 2, &says(PeerState::Following, 3, 2)), "3 may come");
     assert!(settles(&mut peer, 3, &says(PeerState::Leading, 3, 2)));
@@ -110,7 +110,7 @@ fn an_elected_server_looks_again_when_no_quorum_can_come() {
 /// Found by the simulator: an elected server waited for followers until `initLimit` had passed, although the other
 /// voters had agreed on a better leader.
 #[test]
-fn an_elected_server_looks_again_when_voters_prefer_another() {
+fn an_elected_server_restarts_the_election_when_voters_prefer_another() {
     let mut peer = elected();
     assert!(!settles(&mut peer, 3, &says(PeerState::Looking, 3, 1)), "2 may come");
     assert!(settles(&mut peer, 2, &says(PeerState::Looking, 3, 1)));
@@ -119,7 +119,7 @@ fn an_elected_server_looks_again_when_voters_prefer_another() {
 /// If dynamic reconfiguration is disabled, configurations from other servers are ignored. Java ZooKeeper either adopts
 /// such configurations or keeps restarting the election (ZOOKEEPER-3829, 3814, 2819).
 #[test]
-fn lists_of_others_are_ignored_where_nothing_may_change() {
+fn member_lists_from_peers_are_ignored_when_reconfiguration_is_disabled() {
     let mut peer = looking();
     let mut other = QuorumConfig::clone(members().committed());
     other.add("server.4", "host:4:14").unwrap();

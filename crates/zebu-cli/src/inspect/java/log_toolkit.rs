@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_those_of_java() {
+    fn numbers_are_parsed_as_in_java() {
         let numbers = ["0x1f", "0X1F", "#1f", "037", "31"].map(number);
         assert_eq!(numbers, [(); 5].map(|()| Ok(Zxid(31))));
         assert_eq!(number("0"), Ok(Zxid::ZERO));

@@ -303,7 +303,7 @@ mod tests {
 
     /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
-    fn differences_have_the_lines_of_java_zookeeper() {
+    fn differences_are_printed_as_in_java_zookeeper() {
         let expected = "\
 Printing analysis for nodes difference larger than 1 bytes or node count difference larger than 0.
 Analysis for depth 0
@@ -340,7 +340,7 @@ All layers compared.
 
     /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
-    fn interactive_mode_answers_with_the_lines_of_java_zookeeper() {
+    fn interactive_output_matches_java_zookeeper() {
         let text = compared(Some("-i"), "\n/solr\n9\nx\n/nosuch\n3\n\n");
         let answers = text.split("Current depth is ").skip(1).map(|answer| {
             let (depth, rest) = answer.split_once('\n').unwrap();

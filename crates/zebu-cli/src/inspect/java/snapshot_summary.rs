@@ -57,7 +57,7 @@ mod tests {
 
     /// The expected lines were recorded from ZooKeeper 3.9.5.
     #[test]
-    fn nodes_with_children_have_the_lines_of_java_zookeeper() {
+    fn nodes_with_children_are_printed_as_in_java_zookeeper() {
         let (_dir, path) = snapshot_with(&[
             ("", b""),
             ("/zookeeper", b""),

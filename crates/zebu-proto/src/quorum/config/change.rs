@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_refused() {
+    fn invalid_changes_are_refused() {
         let wrong = |joining, leaving| match three().with_change(joining, leaving) {
             Err(ChangeError::Wrong(why)) => why,
             other => panic!("{joining:?} {leaving:?}: {other:?}"),
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_list_is_lines_or_parts_between_commas() {
+    fn a_full_member_list_is_separated_by_newlines_or_commas() {
         let config = QuorumConfig::from_new_members("server.1=a:1:2;3,server.2=b:1:2;3\nversion=7", true).unwrap();
         assert_eq!((config.members.len(), config.version), (2, ConfigVersion(0)));
         let groups = "server.1=a:1:2,server.2=b:1:2,group.1=1:2,weight.1=2";

@@ -282,7 +282,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_server_line_panics(text in "[a-z0-9:;|\\[\\] .]{0,40}|.{0,20}") {
+        fn arbitrary_server_lines_never_cause_a_panic(text in "[a-z0-9:;|\\[\\] .]{0,40}|.{0,20}") {
             if let Ok(member) = Member::parse(&text) {
                 let written = member.to_string();
                 let again = Member::parse(&written);

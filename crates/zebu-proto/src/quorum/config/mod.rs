@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_without_any_weight_have_no_quorum_and_great_weights_do_not_wrap() {
+    fn groups_without_weight_have_no_quorum_and_large_weights_do_not_overflow() {
         let mut lines = [("server.1", "a:1:2"), ("server.2", "b:1:2"), ("group.1", "1:2")].to_vec();
         let great = u64::MAX.to_string();
         lines.extend([("weight.1", "0"), ("weight.2", "0")]);
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_weight_of_1_says_nothing_where_groups_decide() {
+    fn an_explicit_weight_of_1_makes_no_difference_with_groups() {
         let lines = [("server.1", "a:1:2"), ("server.2", "b:1:2"), ("group.1", "1:2")];
         let plain = config(&lines).unwrap();
         let mut same = plain.clone();

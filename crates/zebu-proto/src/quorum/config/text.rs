@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_s_text_is_servers_and_version() {
+    fn a_majority_configuration_prints_servers_and_version() {
         check(
             "# comment\n\nserver.2 = b:1:2:observer;3\nversion=100000000\nserver.1:a:1:2",
             "server.1=a:1:2:participant\nserver.2=b:1:2:observer;0.0.0.0:3\nversion=100000000",
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn where_groups_decide_everybody_s_weight_is_written() {
+    fn a_configuration_with_groups_prints_every_weight() {
         check(
             "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nserver.4=d:1:2:observer\n\
              group.2=3\ngroup.1=2:1\nweight.2=0\nversion=ff",
@@ -205,7 +205,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_printed_is_parsed(
+        fn printed_configurations_survive_a_round_trip(
             members in prop::collection::btree_map(
                 any::<i64>(),
                 ("[a-z]{1,3}|::1|10\\.0\\.0\\.1", 1..9_u16, 10..19_u16, any::<bool>(), prop::option::of(1..9_u16)),
@@ -232,7 +232,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(text in "(server|group|weight|version|\\.|=|1|2|:|a|\\[|\\]|;|\\||\\n){0,40}|.{0,60}") {
+        fn arbitrary_text_never_causes_a_panic(text in "(server|group|weight|version|\\.|=|1|2|:|a|\\[|\\]|;|\\||\\n){0,40}|.{0,60}") {
             if let Ok(config) = QuorumConfig::parse(&text) {
                 prop_assert!(QuorumConfig::parse(&config.to_string()).is_ok());
             }

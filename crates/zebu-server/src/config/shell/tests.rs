@@ -99,12 +99,12 @@ fn values_have_a_maximum_length() {
 
 proptest! {
     #[test]
-    fn no_text_panics(text in any::<String>()) {
+    fn arbitrary_text_never_causes_a_panic(text in any::<String>()) {
         let _ = source(&text);
     }
 
     #[test]
-    fn no_sequence_of_syntax_characters_panics(text in "[JVMFLAGS=\\-:+ab \"'`$(){}\\\\;&|<>#\\n]{0,80}") {
+    fn arbitrary_syntax_never_causes_a_panic(text in "[JVMFLAGS=\\-:+ab \"'`$(){}\\\\;&|<>#\\n]{0,80}") {
         let _ = source(&text);
     }
 

@@ -116,7 +116,7 @@ fn server_line_can_have_empty_parts() {
 }
 
 #[test]
-fn negative_limits_of_an_ensemble_are_none() {
+fn negative_ensemble_limits_are_treated_as_unset() {
     let loaded = load_lines("initLimit=-1\nsyncLimit=-7\nconnectToLearnerMasterLimit=-1");
     let ensemble = &loaded.config.ensemble;
     assert_eq!((ensemble.init_limit_ticks, ensemble.sync_limit_ticks), (None, None));
@@ -124,7 +124,7 @@ fn negative_limits_of_an_ensemble_are_none() {
 }
 
 #[test]
-fn notice_about_an_invalid_property_names_its_place() {
+fn notice_about_an_invalid_property_names_its_source() {
     let mut properties = SystemProperties::from_environment(|name| {
         (name == "SERVER_JVMFLAGS").then(|| "-Dzookeeper.maxCnxns=many".to_owned())
     });

@@ -164,7 +164,7 @@ fn reference_page_lists_every_key() {
 }
 
 #[test]
-fn every_supported_key_has_a_meaning_for_people() {
+fn every_supported_key_has_a_description() {
     let unexplained: Vec<_> = keys()
         .filter(|key| matches!(key.meaning, Meaning::Used(_) | Meaning::Membership))
         .filter(|key| key.meaning_for_people().is_none())

@@ -499,7 +499,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn attempts_become_rarer_up_to_one_in_a_second() {
+    fn retries_back_off_to_one_per_second() {
         let waits: Vec<_> = (1..=7).map(|failures| backoff(failures).as_millis()).collect();
         assert_eq!(waits, [50, 100, 200, 400, 800, 1000, 1000]);
         assert_eq!(backoff(u32::MAX), BACKOFF_MAX);

@@ -250,7 +250,7 @@ fn connections(accepted_by: &[SocketAddr]) -> usize {
 }
 
 #[tokio::test]
-async fn whoever_speaks_first_both_can_speak() {
+async fn both_servers_can_send_whichever_connects_first() {
     for first in [1, 2] {
         let second = 3 - first;
         let mut plan = Plan::new(2);
@@ -266,7 +266,7 @@ async fn whoever_speaks_first_both_can_speak() {
 }
 
 #[tokio::test]
-async fn when_all_speak_at_once_one_connection_remains_for_each_two() {
+async fn simultaneous_connects_leave_one_connection_per_pair() {
     let mut plan = Plan::new(3);
     let mut servers: Vec<_> = (1..=3).map(|sid| plan.start(sid)).collect();
     for round in 1..=50 {
@@ -292,7 +292,7 @@ async fn when_all_speak_at_once_one_connection_remains_for_each_two() {
 }
 
 #[tokio::test]
-async fn a_server_that_comes_back_hears_what_was_said_last() {
+async fn a_restarted_server_receives_the_latest_notification() {
     for restarted in [1, 2] {
         let other = 3 - restarted;
         let mut plan = Plan::new(2);
@@ -315,7 +315,7 @@ async fn a_server_that_comes_back_hears_what_was_said_last() {
 }
 
 #[tokio::test]
-async fn a_server_that_nobody_runs_is_unreachable_at_once() {
+async fn a_server_that_is_not_running_is_reported_unreachable_immediately() {
     let mut plan = Plan::new(2);
     drop(plan.listener(2));
     let mut server = plan.start(1);
@@ -324,7 +324,7 @@ async fn a_server_that_nobody_runs_is_unreachable_at_once() {
 }
 
 #[tokio::test]
-async fn a_server_that_takes_calls_and_does_nothing_is_unreachable() {
+async fn a_server_that_accepts_connections_but_never_responds_is_unreachable() {
     for silent in [1, 2] {
         let mut plan = Plan::new(2);
         let listener = plan.listener(silent);
@@ -353,7 +353,7 @@ async fn a_server_that_takes_calls_and_does_nothing_is_unreachable() {
 }
 
 #[tokio::test]
-async fn of_what_could_not_be_sent_only_the_latest_is_sent() {
+async fn only_the_latest_unsent_notification_is_delivered() {
     let mut plan = Plan::new(2);
     drop(plan.listener(1));
     let mut server = plan.start(2);
@@ -374,7 +374,7 @@ async fn of_what_could_not_be_sent_only_the_latest_is_sent() {
 /// Tests the election port on the server with the lower sid. The test plays the server with the larger sid, mimicking
 /// Java ZooKeeper.
 #[tokio::test]
-async fn a_larger_server_is_called_and_calls_back() {
+async fn a_server_with_a_higher_id_is_contacted_and_connects_back() {
     let mut plan = Plan::new(2);
     let listener = plan.listener(2);
     let mut server = plan.start(1);
@@ -412,7 +412,7 @@ async fn a_larger_server_is_called_and_calls_back() {
 
 /// Tests the election port on the server with the larger sid. The test plays the server with the lower sid.
 #[tokio::test]
-async fn a_lower_server_that_calls_is_called_back() {
+async fn a_server_with_a_lower_id_that_connects_is_called_back() {
     let mut plan = Plan::new(2);
     let listener = plan.listener(1);
     let mut server = plan.start(2);
@@ -457,7 +457,7 @@ async fn is_unharmed(a: &mut Server, b: &mut Server, round: i64) {
 }
 
 #[tokio::test]
-async fn whoever_does_not_introduce_himself_properly_is_turned_away() {
+async fn connection_with_an_invalid_initial_message_is_closed() {
     let mut plan = Plan::new(3);
     let mut a = plan.start(1);
     let mut b = plan.start(2);
@@ -511,7 +511,7 @@ async fn whoever_does_not_introduce_himself_properly_is_turned_away() {
 }
 
 #[tokio::test]
-async fn only_callers_that_may_be_servers_are_faults_in_the_log_and_only_once() {
+async fn only_possible_servers_cause_a_warning_and_only_once() {
     let mut plan = Plan::new(2);
     let server = plan.start(1);
     let log = CapturedLog::default();
@@ -535,7 +535,7 @@ async fn only_callers_that_may_be_servers_are_faults_in_the_log_and_only_once() 
 }
 
 #[tokio::test]
-async fn whoever_takes_too_long_to_introduce_himself_is_turned_away() {
+async fn connection_is_closed_when_its_initial_message_times_out() {
     let mut plan = Plan::new(2);
     plan.config.initial_message_timeout_ms = 50;
     let server = plan.start(1);
@@ -546,7 +546,7 @@ async fn whoever_takes_too_long_to_introduce_himself_is_turned_away() {
 }
 
 #[tokio::test]
-async fn of_too_many_silent_callers_the_oldest_goes() {
+async fn oldest_silent_connection_is_closed_at_the_limit() {
     let mut plan = Plan::new(2);
     let mut server = plan.start(1);
     let mut silent = Vec::new();
@@ -582,7 +582,7 @@ async fn frames_of_impossible_length_end_the_connection() {
 }
 
 #[tokio::test]
-async fn some_messages_that_are_no_notifications_are_dropped_and_many_end_the_connection() {
+async fn a_few_malformed_notifications_are_dropped_and_many_close_the_connection() {
     let mut plan = Plan::new(2);
     let mut server = plan.start(1);
     let mut socket = plan.call(&server, 2, "127.0.0.1:1").await;
@@ -602,7 +602,7 @@ async fn some_messages_that_are_no_notifications_are_dropped_and_many_end_the_co
 }
 
 #[tokio::test]
-async fn a_stranger_is_heard_and_answered_while_it_is_there() {
+async fn an_unknown_server_can_exchange_notifications_while_connected() {
     let mut plan = Plan::new(2);
     let mut server = plan.start(2);
     server.port.send(Sid(7), frame(1));
@@ -642,7 +642,7 @@ async fn a_stranger_is_heard_and_answered_while_it_is_there() {
 }
 
 #[tokio::test]
-async fn strangers_are_only_so_many() {
+async fn connections_from_unknown_servers_are_limited() {
     let mut plan = Plan::new(2);
     let mut server = plan.start(1);
     let mut strangers = Vec::new();
@@ -670,7 +670,7 @@ async fn strangers_are_only_so_many() {
 }
 
 #[tokio::test]
-async fn no_more_is_read_from_a_server_than_is_handled() {
+async fn reading_from_a_server_pauses_until_its_notifications_are_handled() {
     let mut plan = Plan::new(3);
     let mut server = plan.start(1);
     let other = plan.start(2);
@@ -701,7 +701,7 @@ async fn no_more_is_read_from_a_server_than_is_handled() {
 }
 
 #[tokio::test]
-async fn several_addresses_are_told_in_the_second_version_and_each_is_open() {
+async fn multiple_addresses_are_advertised_in_the_second_version_and_all_are_bound() {
     let mut plan = Plan::new(2);
     let listener = plan.listener(1);
     let [a, b] = [own_ip(), own_ip()].map(|ip| HostPort::new(&ip.to_string(), 0));

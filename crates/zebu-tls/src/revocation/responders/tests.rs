@@ -441,7 +441,7 @@ async fn last_answer_is_used_while_the_responder_fails() {
 }
 
 #[tokio::test]
-async fn lists_decide_if_no_responder_does() {
+async fn revocation_lists_are_the_fallback_for_responders() {
     let mut setup = Setup::new();
     setup.client = setup.settings("client", None);
     let refused = undecided("the certificate names no responder for HTTP");
@@ -482,7 +482,7 @@ async fn lists_decide_if_no_responder_does() {
 }
 
 #[tokio::test]
-async fn side_that_connects_asks_about_the_server() {
+async fn client_checks_the_revocation_status_of_the_server() {
     let mut setup = Setup::new();
     setup.server.ocsp = false;
     setup.client.ocsp = true;

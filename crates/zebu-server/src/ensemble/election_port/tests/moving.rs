@@ -22,7 +22,7 @@ async fn is_open_at(port: &ElectionPort, places: &[&HostPort]) {
 }
 
 #[tokio::test]
-async fn a_port_moves_and_stays_open_where_it_was_and_is_to_be() {
+async fn a_moved_port_stays_open_on_the_addresses_that_it_keeps() {
     let [stays, goes, comes] = places();
     let config = ElectionPortConfig {
         sid: Sid(2),

@@ -6,7 +6,7 @@ use crate::ensemble::protection_tests::sasl;
 /// A peer with a lower sid sends its initial message and disconnects without authenticating. If SASL is optional, the
 /// server must connect back to that peer. If SASL is required, it must not.
 #[tokio::test]
-async fn a_lower_server_without_sasl_is_called_back_unless_sasl_is_required() {
+async fn a_server_with_a_lower_id_and_no_sasl_is_called_back_unless_sasl_is_required() {
     for is_required in [false, true] {
         let mut plan = Plan::new(2);
         plan.config.protection = Arc::new(sasl("x", false, is_required));
