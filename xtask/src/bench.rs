@@ -1,8 +1,8 @@
 //! `cargo xtask bench`: runs the same workloads alternately against two servers on one machine, and prints a comparison
 //! table.
 //!
-//! The baseline is the Java server. The contender is zebu, or a second Java server to show the noise level. Both
-//! servers get the same `zoo.cfg`. Measurements are taken in back-to-back pairs, in alternating order. Figures are
+//! The baseline is the Java server, or another build of zebu. The contender is zebu, or a Java server to show the noise
+//! level. Both get the same `zoo.cfg`. Measurements are taken in back-to-back pairs, in alternating order. Figures are
 //! compared only within a pair, so a disturbance lasting minutes affects both servers and cancels out.
 //!
 //! [`speed`] runs the load generator, and [`tls`] does so with TLS. [`lives`] starts, fills, stops and kills servers,
@@ -45,6 +45,8 @@ pub enum Profile {
     Quick,
     /// Up to 25 minutes: for figures to record
     Full,
+    /// About 25 minutes: many short pairs, to detect small differences between two builds of zebu
+    Fine,
 }
 
 /// A program to compare with the Java server.
@@ -94,14 +96,17 @@ pub struct Options {
     /// Release of the Java server (default: 3.9 if --parts includes tls, otherwise 3.8.0)
     #[arg(long, value_enum)]
     java: Option<Java>,
+    /// Compare with this build of zebu instead of the Java server
+    #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["java", "contender"])]
+    baseline: Option<PathBuf>,
     /// Measure only these parts
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Part::Speed, Part::Lives, Part::Ensemble])]
     parts: Vec<Part>,
     /// Number of pairs of measurements (default: set by the profile)
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=50))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pairs: Option<u32>,
     /// How many times to kill each ensemble's leader, and how many times to stop it cleanly (default: from the profile)
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=50))]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     failovers: Option<u32>,
     /// Maximum heap size of the Java server, in MiB
     #[arg(long, default_value_t = JAVA_HEAP_MIB)]
@@ -122,11 +127,11 @@ pub struct Plan {
     pub life_pairs: u32,
     /// How long a newly started server runs each workload before the first measurement, in seconds. This gives the JVM
     /// time to compile its code.
-    pub first_warm_up_seconds: u32,
+    pub first_warm_up_seconds: f64,
     /// Duration of the unmeasured warm-up at the start of each load run, in seconds.
-    pub warm_up_seconds: u32,
+    pub warm_up_seconds: f64,
     /// Duration of the measured part of each load run, in seconds.
-    pub seconds: u32,
+    pub seconds: f64,
     /// Duration of each fixed-rate write run, in seconds.
     pub steady_seconds: u32,
     /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
@@ -143,9 +148,9 @@ impl Plan {
                 speed_pairs: 1,
                 empty_start_pairs: 1,
                 life_pairs: 1,
-                first_warm_up_seconds: 4,
-                warm_up_seconds: 1,
-                seconds: 5,
+                first_warm_up_seconds: 4.0,
+                warm_up_seconds: 1.0,
+                seconds: 5.0,
                 steady_seconds: 20,
                 failovers: 3,
                 read_back: false,
@@ -154,12 +159,23 @@ impl Plan {
                 speed_pairs: 5,
                 empty_start_pairs: 5,
                 life_pairs: 3,
-                first_warm_up_seconds: 10,
-                warm_up_seconds: 2,
-                seconds: 12,
+                first_warm_up_seconds: 10.0,
+                warm_up_seconds: 2.0,
+                seconds: 12.0,
                 steady_seconds: 60,
                 failovers: 10,
                 read_back: true,
+            },
+            Profile::Fine => Self {
+                speed_pairs: 60,
+                empty_start_pairs: 200,
+                life_pairs: 15,
+                first_warm_up_seconds: 1.0,
+                warm_up_seconds: 0.1,
+                seconds: 0.5,
+                steady_seconds: 60,
+                failovers: 40,
+                read_back: false,
             },
         };
         if let Some(pairs) = options.pairs {
@@ -203,7 +219,8 @@ impl Seat {
 /// The two servers being compared, and everything needed to start them and put them under load.
 #[derive(Debug)]
 pub struct Bench {
-    workspace: Workspace,
+    /// One workspace per server, because the two may use different builds of zebu.
+    workspaces: [Workspace; 2],
     generator: Generator,
     plan: Plan,
     baseline: Product,
@@ -217,6 +234,18 @@ impl Bench {
         match seat {
             Seat::Baseline => self.baseline,
             Seat::Contender => self.contender,
+        }
+    }
+
+    fn workspace(&self, seat: Seat) -> &Workspace {
+        &self.workspaces[seat.index()]
+    }
+
+    /// Returns the server's name for progress messages and tables.
+    fn name(&self, seat: Seat) -> String {
+        match (seat, self.product(seat)) {
+            (Seat::Baseline, Product::Zebu) => "baseline".to_owned(),
+            (_, product) => product.name(),
         }
     }
 
@@ -261,7 +290,8 @@ impl Bench {
 
     /// Like [`Bench::start`], but with the given configuration.
     fn start_with(&self, seat: Seat, config: &ServerConfig) -> Result<Server> {
-        Server::start(&self.workspace, self.product(seat), &self.fresh_folder(seat)?, config)
+        let folder = self.fresh_folder(seat)?;
+        Server::start(self.workspace(seat), self.product(seat), &folder, config)
     }
 }
 
@@ -300,8 +330,8 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     let record = report::Record {
         environment,
         profile: format!("{:?}", options.profile).to_lowercase(),
-        baseline: bench.baseline.name(),
-        contender: bench.contender.name(),
+        baseline: bench.name(Seat::Baseline),
+        contender: bench.name(Seat::Contender),
         jvm_flags: bench.jvm_flags(),
         zoo_cfg: bench.config()?.lines,
         results,
@@ -324,8 +354,17 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         None if with_tls => JavaVersion::Maven39,
         None => JavaVersion::Debian38,
     };
-    // Check that Java ZooKeeper is installed before starting zebu's release build, which takes minutes.
-    java.class_path(workspace)?;
+    // Check the baseline before starting zebu's release build, which takes minutes.
+    let (baseline, baseline_workspace) = match &options.baseline {
+        Some(program) => {
+            let found = fs::canonicalize(program).with_context(|| format!("cannot find {}", program.display()))?;
+            (Product::Zebu, workspace.with_zebu_binary(found))
+        }
+        None => {
+            check_java(workspace, java)?;
+            (Product::Java(java), workspace.clone())
+        }
+    };
     if options.parts.contains(&Part::Stalls) && options.contender != Contender::Zebu {
         bail!("the part stalls measures only zebu");
     }
@@ -333,11 +372,6 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         Contender::Zebu => Product::Zebu,
         Contender::Java => Product::Java(java),
     };
-    for program in ["java", "jcmd"] {
-        if Command::new(program).arg("-version").output().is_err() {
-            bail!("{program} is missing: `cargo xtask test` installs a JDK");
-        }
-    }
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--release", "--locked", "--package", "zebu-bench"]);
     if contender == Product::Zebu {
@@ -351,14 +385,23 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         bail!("the release build failed");
     }
     Ok(Bench {
-        workspace: workspace.clone(),
+        workspaces: [baseline_workspace, workspace.clone()],
         generator: Generator::new(workspace.target().join("release/zebu-bench")),
         plan: Plan::of(options),
-        baseline: Product::Java(java),
+        baseline,
         contender,
         java_heap_mib: options.java_heap_mib,
         folder: workspace.target().join("bench"),
     })
+}
+
+fn check_java(workspace: &Workspace, java: JavaVersion) -> Result<()> {
+    for program in ["java", "jcmd"] {
+        if Command::new(program).arg("-version").output().is_err() {
+            bail!("{program} is missing: `cargo xtask test` installs a JDK");
+        }
+    }
+    java.class_path(workspace).map(drop)
 }
 
 /// Reports progress on standard error; results go to standard output.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 pub struct Workspace {
     root: PathBuf,
     target: PathBuf,
+    zebu: PathBuf,
 }
 
 impl Workspace {
@@ -20,7 +21,14 @@ impl Workspace {
         let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
         let root = manifest.ancestors().nth(2).unwrap_or(manifest).to_path_buf();
         let target = env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), |dir| root.join(dir));
-        Self { root, target }
+        let zebu = target.join("release/zebu");
+        Self { root, target, zebu }
+    }
+
+    /// Returns a copy of this workspace that starts the program `zebu` instead of its own release build.
+    #[must_use]
+    pub fn with_zebu_binary(&self, zebu: PathBuf) -> Self {
+        Self { zebu, ..self.clone() }
     }
 
     /// Returns the folder that contains the workspace's `Cargo.toml`.
@@ -35,7 +43,7 @@ impl Workspace {
 
     /// Returns the path to the `zebu` release binary.
     pub fn zebu_binary(&self) -> PathBuf {
-        self.target.join("release/zebu")
+        self.zebu.clone()
     }
 
     /// Returns the folder for the installed programs and results of an interoperability test suite, for example

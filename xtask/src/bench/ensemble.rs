@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, bail};
 
 use zebu_testkit::client::{Op, Session};
-use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::ensemble::{Ensemble, Member, Place, Setup};
 use zebu_testkit::java::JavaOptions;
 
-use super::generator::Workload;
+use super::generator::{Target, Workload};
 use super::procfs::{received_bytes, settle};
-use super::report::{Better, Metric, Results};
-use super::{Bench, Seat, say};
+use super::report::{Better, Results};
+use super::{Bench, Seat, say, speed};
 
 const SERVERS: u16 = 3;
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
@@ -71,7 +71,7 @@ impl Loss {
 /// # Errors
 /// When a server fails or sends a wrong reply.
 pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
-    speed(bench, results)?;
+    throughput(bench, results)?;
     for round in 0..bench.plan.life_pairs {
         for seat in Seat::order(round) {
             transfer(bench, seat, results)?;
@@ -80,7 +80,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
     for loss in [Loss::Killed, Loss::Stopped, Loss::Frozen] {
         // Run fewer rounds with a frozen leader, because followers take ten seconds (`syncLimit`) to notice the freeze.
         let rounds = match loss {
-            Loss::Frozen => bench.plan.failovers.div_ceil(4),
+            Loss::Frozen => bench.plan.failovers.div_ceil(4).min(3),
             Loss::Killed | Loss::Stopped => bench.plan.failovers,
         };
         for round in 0..rounds {
@@ -91,15 +91,10 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
                     "{}, round {}, {}: first write after {ms:.1} ms",
                     loss.name(),
                     round + 1,
-                    bench.product(seat).name()
+                    bench.name(seat)
                 ));
-                let metric = Metric {
-                    group: "three servers, the leader goes".to_owned(),
-                    name: loss.name(),
-                    unit: "ms to the next write",
-                    better: Better::Lower,
-                };
-                results.add(seat, metric, ms);
+                let metric = (loss.name(), "ms to the next write", Better::Lower);
+                results.add(seat, "three servers, loss of the leader", metric, ms);
             }
         }
     }
@@ -134,80 +129,24 @@ pub(super) fn start_with(bench: &Bench, seat: Seat, setup: &Setup) -> Result<(En
     let places = Place::loopback_free(SERVERS)?;
     let programs = vec![bench.product(seat); places.len()];
     let folder = bench.fresh_folder(seat)?;
-    let mut ensemble = Ensemble::prepare(&bench.workspace, &folder, setup, &programs, &places)?;
+    let mut ensemble = Ensemble::prepare(bench.workspace(seat), &folder, setup, &programs, &places)?;
     ensemble.start()?;
     let leader = ensemble.wait_until_all_serve(SERVES_WITHIN)?;
     Ok((ensemble, leader))
 }
 
-fn speed(bench: &Bench, results: &mut Results) -> Result<()> {
-    let plan = bench.plan;
+fn pids(ensemble: &Ensemble) -> Vec<u32> {
+    ensemble.members().iter().filter_map(Member::pid).collect()
+}
+
+fn throughput(bench: &Bench, results: &mut Results) -> Result<()> {
     let (mut baseline, _) = start(bench, Seat::Baseline)?;
     let (mut contender, _) = start(bench, Seat::Contender)?;
-    let look = |ensemble: &Ensemble| -> (Vec<SocketAddr>, Vec<u32>) {
-        let members = ensemble.members().iter();
-        members
-            .map(|member| (member.client(), member.pid().unwrap_or_default()))
-            .unzip()
-    };
-    let (baseline_at, contender_at) = (look(&baseline), look(&contender));
-    let of = |seat: Seat| match seat {
-        Seat::Baseline => &baseline_at,
-        Seat::Contender => &contender_at,
-    };
-    say("warming up");
-    for seat in Seat::order(0) {
-        for workload in &WORKLOADS {
-            let (addresses, pids) = of(seat);
-            bench
-                .generator
-                .load(workload, addresses, pids, 0, plan.first_warm_up_seconds)?;
-        }
-    }
-    for workload in &WORKLOADS {
-        for pair in 0..plan.speed_pairs {
-            for seat in Seat::order(pair) {
-                let (addresses, pids) = of(seat);
-                settle(pids)?;
-                let outcome = bench
-                    .generator
-                    .load(workload, addresses, pids, plan.warm_up_seconds, plan.seconds)?;
-                say(&format!(
-                    "{}, pair {}, {}: {:.0} ops/s, p50 {:.0} us, p99 {:.0} us, CPU us/op of all servers: {:.2}",
-                    workload.name,
-                    pair + 1,
-                    bench.product(seat).name(),
-                    outcome.ops_per_second,
-                    outcome.latency_us.p50,
-                    outcome.latency_us.p99,
-                    outcome.server_cpu_us_per_op,
-                ));
-                let mut add = |name, unit, better, value| {
-                    let group = workload.name.to_owned();
-                    results.add(
-                        seat,
-                        Metric {
-                            group,
-                            name,
-                            unit,
-                            better,
-                        },
-                        value,
-                    );
-                };
-                add("throughput", "ops/s", Better::Higher, outcome.ops_per_second);
-                add("latency p50", "us", Better::Lower, outcome.latency_us.p50);
-                add("latency p99", "us", Better::Lower, outcome.latency_us.p99);
-                add("latency p99.9", "us", Better::Lower, outcome.latency_us.p99_9);
-                add(
-                    "CPU of all servers per operation",
-                    "us",
-                    Better::Lower,
-                    outcome.server_cpu_us_per_op,
-                );
-            }
-        }
-    }
+    let targets = [&baseline, &contender].map(|ensemble| Target {
+        addresses: ensemble.members().iter().map(Member::client).collect(),
+        pids: pids(ensemble),
+    });
+    speed::compare(bench, &bench.generator, &targets, &WORKLOADS, results)?;
     baseline.stop(STOPS_WITHIN)?;
     contender.stop(STOPS_WITHIN)
 }
@@ -226,12 +165,7 @@ fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     ensemble.member(follower).stop(STOPS_WITHIN)?;
     let data = ensemble.members()[follower].data().join("version-2");
     super::remove(&data)?;
-    let pids: Vec<u32> = ensemble
-        .members()
-        .iter()
-        .filter_map(zebu_testkit::ensemble::Member::pid)
-        .collect();
-    settle(&pids)?;
+    settle(&pids(&ensemble))?;
     let is_over = AtomicBool::new(false);
     let (took, received, latencies) = thread::scope(|scope| -> Result<_> {
         let writer = scope.spawn(|| write_until(address, &is_over));
@@ -266,23 +200,12 @@ fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     let received_mib = received as f64 / f64::from(1 << 20);
     say(&format!(
         "a follower without data, {}: serves a million znodes after {:.2} s, {received_mib:.0} MiB from the leader; {per_second:.0} writes/s meanwhile, the slowest batch of {} took {worst:.1} ms",
-        bench.product(seat).name(),
+        bench.name(seat),
         took.as_secs_f64(),
         WRITES_PER_SECOND / BATCHES_PER_SECOND,
     ));
-    let mut add = |name, unit, better, value| {
-        let group = "three servers, a follower gets a million znodes".to_owned();
-        results.add(
-            seat,
-            Metric {
-                group,
-                name,
-                unit,
-                better,
-            },
-            value,
-        );
-    };
+    let group = "three servers, a follower gets a million znodes";
+    let mut add = |name, unit, better, value| results.add(seat, group, (name, unit, better), value);
     add("start to serving", "s", Better::Lower, took.as_secs_f64());
     add("received from the leader", "MiB", Better::Lower, received_mib);
     add("slowest write meanwhile", "ms", Better::Lower, worst);
@@ -330,12 +253,7 @@ fn failover(bench: &Bench, seat: Seat, loss: Loss) -> Result<Duration> {
         .must(&Op::create("/failover", "0"))
         .context("no write before the loss")?;
     // Wait until the servers have synchronized and are idle.
-    let pids: Vec<u32> = ensemble
-        .members()
-        .iter()
-        .filter_map(zebu_testkit::ensemble::Member::pid)
-        .collect();
-    settle(&pids)?;
+    settle(&pids(&ensemble))?;
     let began = Instant::now();
     match loss {
         Loss::Killed => ensemble.member(leader).kill()?,

@@ -28,13 +28,21 @@ pub struct Workload {
     pub outstanding: u32,
 }
 
-/// A server to measure.
-#[derive(Clone, Copy, Debug)]
+/// A server or an ensemble to measure.
+#[derive(Clone, Debug)]
 pub struct Target {
-    /// Address that the load generator connects to.
-    pub address: SocketAddr,
-    /// Process id.
-    pub pid: u32,
+    /// Addresses that the load generator connects to.
+    pub addresses: Vec<SocketAddr>,
+    /// Processes whose CPU time is measured.
+    pub pids: Vec<u32>,
+}
+
+impl Target {
+    /// Returns the target for a single server.
+    pub fn one(address: SocketAddr, pid: u32) -> Self {
+        let (addresses, pids) = (vec![address], vec![pid]);
+        Self { addresses, pids }
+    }
 }
 
 /// Results of a load run. Contains only the fields needed from the generator's output.
@@ -112,26 +120,16 @@ impl Generator {
     ///
     /// # Errors
     /// When the generator stops because of a lost connection or a wrong reply.
-    pub fn load(
-        &self,
-        workload: &Workload,
-        servers: &[SocketAddr],
-        server_pids: &[u32],
-        warm_up_seconds: u32,
-        seconds: u32,
-    ) -> Result<Outcome> {
-        let mut command = self.command("load", &join(servers));
-        command.args(["--op", workload.op, "--server-pid", &join(server_pids)]);
+    pub fn load(&self, workload: &Workload, target: &Target, warm_up_seconds: f64, seconds: f64) -> Result<Outcome> {
+        let mut command = self.timed("load", target, warm_up_seconds, seconds);
+        command.args(["--op", workload.op]);
         for (option, value) in [
             ("--data-bytes", workload.data_bytes),
             ("--connections", workload.connections),
             ("--outstanding", workload.outstanding),
-            ("--warm-up-seconds", warm_up_seconds),
-            ("--seconds", seconds),
         ] {
             command.arg(option).arg(value.to_string());
         }
-        self.add_certificates(&mut command);
         run(&mut command)
     }
 
@@ -139,35 +137,18 @@ impl Generator {
     ///
     /// # Errors
     /// When a client fails to open a session.
-    pub fn arrivals(&self, server: Target, warm_up_seconds: u32, seconds: u32) -> Result<Arrivals> {
-        let mut command = self.command("arrivals", &server.address.to_string());
-        for (option, value) in [
-            ("--server-pid", server.pid),
-            ("--warm-up-seconds", warm_up_seconds),
-            ("--seconds", seconds),
-        ] {
-            command.arg(option).arg(value.to_string());
-        }
-        self.add_certificates(&mut command);
-        run(&mut command)
+    pub fn arrivals(&self, target: &Target, warm_up_seconds: f64, seconds: f64) -> Result<Arrivals> {
+        run(&mut self.timed("arrivals", target, warm_up_seconds, seconds))
     }
 
     /// Sends 100-byte writes at a fixed rate over eight connections.
     ///
     /// # Errors
     /// See [`Generator::load`].
-    pub fn steady(&self, server: Target, rate: u32, warm_up_seconds: u32, seconds: u32) -> Result<Outcome> {
-        let mut command = self.command("load", &server.address.to_string());
+    pub fn steady(&self, target: &Target, rate: u32, warm_up_seconds: f64, seconds: f64) -> Result<Outcome> {
+        let mut command = self.timed("load", target, warm_up_seconds, seconds);
         command.args(["--op", "set", "--connections", "8", "--outstanding", "1000"]);
-        for (option, value) in [
-            ("--server-pid", server.pid),
-            ("--rate", rate),
-            ("--warm-up-seconds", warm_up_seconds),
-            ("--seconds", seconds),
-        ] {
-            command.arg(option).arg(value.to_string());
-        }
-        run(&mut command)
+        run(command.args(["--rate", &rate.to_string()]))
     }
 
     /// Runs the workload `work` on a server. Returns the worst latency seen by an unrelated client, in milliseconds.
@@ -187,24 +168,29 @@ impl Generator {
     ///
     /// # Errors
     /// When a mock observer that keeps reading loses its connection.
-    pub fn observers(&self, leader: SocketAddr, zxid: i64, [reading, stalled]: [u16; 2], seconds: u32) -> Result<i64> {
+    pub fn observers(&self, leader: SocketAddr, zxid: i64, [reading, stalled]: [u16; 2], seconds: f64) -> Result<i64> {
         let mut command = self.command("observers", &leader.to_string());
         for (option, value) in [
             ("--zxid", zxid),
             ("--reading", reading.into()),
             ("--stalled", stalled.into()),
-            ("--seconds", seconds.into()),
         ] {
             command.arg(option).arg(value.to_string());
         }
-        run(&mut command).map(|observed: Observed| observed.transactions_min)
+        run(command.args(["--seconds", &seconds.to_string()])).map(|observed: Observed| observed.transactions_min)
     }
 
-    fn add_certificates(&self, command: &mut Command) {
+    /// Returns a command that warms up, and then measures `target` for a fixed time.
+    fn timed(&self, name: &str, target: &Target, warm_up_seconds: f64, seconds: f64) -> Command {
+        let mut command = self.command(name, &join(&target.addresses));
+        command.args(["--server-pid", &join(&target.pids)]);
+        command.args(["--warm-up-seconds", &warm_up_seconds.to_string()]);
+        command.args(["--seconds", &seconds.to_string()]);
         if let Some(folder) = &self.certificates {
             command.arg("--tls-ca").arg(folder.join("ca.pem"));
             command.arg("--tls-client").arg(folder.join("client.pem"));
         }
+        command
     }
 
     /// Creates a tree of a million znodes. Returns the number of znodes created per second.

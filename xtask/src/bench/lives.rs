@@ -14,7 +14,7 @@ use zebu_testkit::process::four_letter_word;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
 use super::procfs::{Memory, collect_garbage, settle};
-use super::report::{Better, Metric, Results};
+use super::report::{Better, Results};
 use super::{Bench, Seat, say};
 
 /// Number of znodes that the generator creates: a root, 1000 parents, and 1000 children per parent.
@@ -35,7 +35,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
     }
     for pair in 0..bench.plan.life_pairs {
         for seat in Seat::order(pair) {
-            say(&format!("a life, pair {}, {}", pair + 1, bench.product(seat).name()));
+            say(&format!("startup and memory, pair {}, {}", pair + 1, bench.name(seat)));
             Life::begin(bench, seat, results)?.lead(bench.plan.read_back && pair == 0)?;
         }
     }
@@ -90,12 +90,12 @@ impl<'a> Life<'a> {
         let watch = self.bench.generator.watch_start(address)?;
         let launch = SystemTime::now();
         let product = self.bench.product(self.seat);
-        let server = Server::launch(&self.bench.workspace, product, &self.folder, &self.config)?;
+        let server = Server::launch(self.bench.workspace(self.seat), product, &self.folder, &self.config)?;
         self.server = Some(server);
         let took = watch.served_after(launch)?;
         say(&format!(
             "{}: {name}: {:.1} ms, on {found}",
-            product.name(),
+            self.bench.name(self.seat),
             millis(took)
         ));
         self.add("start", name, "ms", millis(took));
@@ -122,7 +122,7 @@ impl<'a> Life<'a> {
         };
         say(&format!(
             "{}: {group}: RSS {:.1} MiB, peak {:.1}, PSS {:.1}; after collecting garbage RSS {:.1}, in use {:.1}",
-            product.name(),
+            self.bench.name(self.seat),
             as_found.rss_mib,
             as_found.peak_rss_mib,
             as_found.pss_mib,
@@ -152,15 +152,10 @@ impl<'a> Life<'a> {
         let speed = self.bench.generator.fill(address)?;
         say(&format!(
             "{}: filled with {speed:.0} znodes/s",
-            self.bench.product(self.seat).name()
+            self.bench.name(self.seat)
         ));
-        let metric = Metric {
-            group: "filling".to_owned(),
-            name: "creates in multis of 500, one connection",
-            unit: "znodes/s",
-            better: Better::Higher,
-        };
-        self.results.add(self.seat, metric, speed);
+        let metric = ("creates in multis of 500, one connection", "znodes/s", Better::Higher);
+        self.results.add(self.seat, "filling", metric, speed);
         Ok(())
     }
 
@@ -176,14 +171,14 @@ impl<'a> Life<'a> {
         if count < TREE_ZNODES {
             bail!(
                 "{} has {count} znodes where {TREE_ZNODES} were made",
-                self.bench.product(self.seat).name()
+                self.bench.name(self.seat)
             );
         }
         if read_back {
             let speed = self.bench.generator.check(address)?;
             say(&format!(
                 "{}: all znodes read back, {speed:.0}/s",
-                self.bench.product(self.seat).name()
+                self.bench.name(self.seat)
             ));
         }
         Ok(())
@@ -192,7 +187,7 @@ impl<'a> Life<'a> {
     /// Stops the server as an operator would.
     fn stop(&mut self) -> Result<()> {
         let status = self.running()?.stop()?;
-        say(&format!("{}: stopped: {status}", self.bench.product(self.seat).name()));
+        say(&format!("{}: stopped: {status}", self.bench.name(self.seat)));
         Ok(())
     }
 
@@ -202,13 +197,7 @@ impl<'a> Life<'a> {
     }
 
     fn add(&mut self, group: &str, name: &'static str, unit: &'static str, value: f64) {
-        let metric = Metric {
-            group: group.to_owned(),
-            name,
-            unit,
-            better: Better::Lower,
-        };
-        self.results.add(self.seat, metric, value);
+        self.results.add(self.seat, group, (name, unit, Better::Lower), value);
     }
 
     fn running(&mut self) -> Result<Server> {

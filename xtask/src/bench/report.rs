@@ -22,24 +22,17 @@ pub enum Better {
     Neither,
 }
 
-/// A measured quantity.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Metric {
-    /// The table section that this metric appears in.
-    pub group: String,
-    /// Name of the quantity.
-    pub name: &'static str,
-    /// Unit.
-    pub unit: &'static str,
-    /// Whether higher or lower values are better.
-    pub better: Better,
-}
+/// A measured quantity: its name, its unit, and whether higher or lower values are better.
+pub type Metric = (&'static str, &'static str, Better);
 
 /// All measurements of a metric, one per pair.
 #[derive(Clone, Debug, Serialize)]
 struct Row {
-    #[serde(flatten)]
-    metric: Metric,
+    /// The table section that this metric appears in.
+    group: String,
+    name: &'static str,
+    unit: &'static str,
+    better: Better,
     baseline: Vec<f64>,
     contender: Vec<f64>,
     /// How many times better the server under test did than the reference server, for each pair of measurements. Empty
@@ -51,7 +44,7 @@ struct Row {
 
 impl Row {
     fn complete(mut self) -> Self {
-        let ratio = |(&baseline, &contender): (&f64, &f64)| match self.metric.better {
+        let ratio = |(&baseline, &contender): (&f64, &f64)| match self.better {
             Better::Higher => Some(contender / baseline),
             Better::Lower => Some(baseline / contender),
             Better::Neither => None,
@@ -75,12 +68,15 @@ impl Results {
     }
 
     /// Adds a measurement. The two servers' values for a metric are paired up in the order in which they are added.
-    pub fn add(&mut self, seat: Seat, metric: Metric, value: f64) {
-        let place = match self.rows.iter().position(|row| row.metric == metric) {
+    pub fn add(&mut self, seat: Seat, group: &str, (name, unit, better): Metric, value: f64) {
+        let place = match self.rows.iter().position(|row| row.group == group && row.name == name) {
             Some(place) => place,
             None => {
                 self.rows.push(Row {
-                    metric,
+                    group: group.to_owned(),
+                    name,
+                    unit,
+                    better,
                     baseline: Vec::new(),
                     contender: Vec::new(),
                     ratios: Vec::new(),
@@ -128,7 +124,7 @@ impl Record {
             text,
             "JVM: `{flags}`. Both: `{lines}`, files on the same disk, profile {}.\n\
              Figures are medians over all pairs, with the smallest and largest; a ratio says how many times better {} \
-             did, in each pair and as the median.\n",
+             did. Ratios are listed for up to five pairs; more pairs give the median's 95 % confidence interval.\n",
             self.profile, self.contender
         );
         let _ = writeln!(
@@ -139,21 +135,24 @@ impl Record {
         let rows = self.rows();
         let mut group = "";
         for row in &rows {
-            if row.metric.group != group {
-                let _ = writeln!(text, "| **{}** | | | | |", row.metric.group);
+            if row.group != group {
+                let _ = writeln!(text, "| **{}** | | | | |", row.group);
             }
-            let ratios: Vec<String> = row.ratios.iter().map(|&ratio| short(ratio)).collect();
+            let ratios = match median_interval(&row.ratios) {
+                Some([low, high]) => format!("{low:.3} to {high:.3}"),
+                None => Vec::from_iter(row.ratios.iter().copied().map(short)).join(" "),
+            };
             let _ = writeln!(
                 text,
                 "| {}, {} | {} | {} | {} | **{}** |",
-                row.metric.name,
-                row.metric.unit,
+                row.name,
+                row.unit,
                 spread(&row.baseline),
                 spread(&row.contender),
-                ratios.join(" "),
+                ratios,
                 row.median_ratio.map_or_else(|| "–".to_owned(), short)
             );
-            group = &row.metric.group;
+            group = &row.group;
         }
         text
     }
@@ -187,12 +186,7 @@ impl Record {
     /// and groups appear in the order they were first measured.
     fn rows(&self) -> Vec<Row> {
         let mut rows: Vec<Row> = self.results.rows.iter().cloned().map(Row::complete).collect();
-        rows.sort_by_key(|row| {
-            self.results
-                .rows
-                .iter()
-                .position(|other| other.metric.group == row.metric.group)
-        });
+        rows.sort_by_key(|row| self.results.rows.iter().position(|other| other.group == row.group));
         rows
     }
 }
@@ -206,6 +200,22 @@ pub fn median(values: &[f64]) -> f64 {
         count if count % 2 == 1 => sorted[count / 2],
         count => f64::midpoint(sorted[count / 2 - 1], sorted[count / 2]),
     }
+}
+
+/// Returns a 95% confidence interval for the median, or `None` if there are too few values. The number of values below
+/// the true median is binomially distributed, so no assumption about the shape of the noise is needed.
+fn median_interval(values: &[f64]) -> Option<[f64; 2]> {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let count = sorted.len();
+    // Probabilities that exactly `rank` values (as a logarithm), and at most `rank` values, are below the true median.
+    let (mut log_exactly, mut at_most) = (-(count as f64), 0.0);
+    let outer_ranks = (0..count).take_while(|rank| {
+        at_most += log_exactly.exp2();
+        log_exactly += ((count - rank) as f64 / (rank + 1) as f64).log2();
+        at_most <= 0.025
+    });
+    outer_ranks.last().map(|rank| [sorted[rank], sorted[count - 1 - rank]])
 }
 
 /// Formats the median, followed by the range in brackets if there are several values.
@@ -232,13 +242,12 @@ fn short(value: f64) -> String {
 mod tests {
     use super::*;
 
-    fn metric(better: Better) -> Metric {
-        Metric {
-            group: "g".to_owned(),
-            name: "n",
-            unit: "u",
-            better,
-        }
+    #[test]
+    fn confidence_intervals_have_the_ranks_of_the_sign_test() {
+        let interval = |count: u32| median_interval(&Vec::from_iter((1..=count).rev().map(f64::from)));
+        assert_eq!([0, 5].map(interval), [None, None]);
+        let expected = [[1.0, 6.0], [6.0, 15.0], [40.0, 61.0]];
+        assert_eq!([6, 20, 100].map(interval), expected.map(Some));
     }
 
     #[test]
@@ -246,8 +255,8 @@ mod tests {
         for (better, contender) in [(Better::Higher, [20.0, 30.0]), (Better::Lower, [5.0, 10.0 / 3.0])] {
             let mut results = Results::default();
             for value in contender {
-                results.add(Seat::Baseline, metric(better), 10.0);
-                results.add(Seat::Contender, metric(better), value);
+                results.add(Seat::Baseline, "g", ("n", "u", better), 10.0);
+                results.add(Seat::Contender, "g", ("n", "u", better), value);
             }
             let row = results.rows.remove(0).complete();
             assert!((row.median_ratio.unwrap() - 2.5).abs() < 1e-9, "{row:?}");
@@ -258,8 +267,8 @@ mod tests {
     #[test]
     fn a_figure_without_a_good_direction_gets_no_ratio() {
         let mut results = Results::default();
-        results.add(Seat::Baseline, metric(Better::Neither), 10.0);
-        results.add(Seat::Contender, metric(Better::Neither), 5.0);
+        results.add(Seat::Baseline, "g", ("n", "u", Better::Neither), 10.0);
+        results.add(Seat::Contender, "g", ("n", "u", Better::Neither), 5.0);
         let row = results.rows.remove(0).complete();
         assert!(row.ratios.is_empty());
         assert_eq!(row.median_ratio, None);
@@ -273,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_are_shown_with_what_a_reader_can_use() {
+    fn figures_are_rounded_to_three_digits() {
         assert_eq!(spread(&[1.234]), "1.23");
         assert_eq!(spread(&[123.4, 150.6, 99.94]), "123 [99.9 to 151]");
         assert_eq!(spread(&[]), "–");

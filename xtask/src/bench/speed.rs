@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::generator::{Generator, Target, Workload};
 use super::procfs::settle;
-use super::report::{Better, Metric, Results};
+use super::report::{Better, Results};
 use super::{Bench, Seat, say};
 
 /// Workloads with one request in flight measure latency; those with 3200 in flight measure throughput.
@@ -48,17 +48,14 @@ const WORKLOADS: [Workload; 4] = [
 pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
     let mut baseline = bench.start(Seat::Baseline)?;
     let mut contender = bench.start(Seat::Contender)?;
-    let targets = [&mut baseline, &mut contender].map(|server| Target {
-        address: server.address(),
-        pid: server.process().pid(),
-    });
+    let targets = [&mut baseline, &mut contender].map(|server| Target::one(server.address(), server.process().pid()));
     compare(bench, &bench.generator, &targets, &WORKLOADS, results)?;
     baseline.stop()?;
     contender.stop()?;
     Ok(())
 }
 
-/// Runs the given workloads against two running servers. The first server is the baseline.
+/// Runs the given workloads against two running servers or ensembles. The first one is the baseline.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
@@ -70,24 +67,23 @@ pub(super) fn compare(
     results: &mut Results,
 ) -> Result<()> {
     let plan = bench.plan;
-    let pids = targets.map(|target| target.pid);
+    let pids: Vec<u32> = targets.iter().flat_map(|target| target.pids.clone()).collect();
     say("warming up");
-    for Target { address, pid } in targets {
+    for target in targets {
         for workload in workloads {
-            generator.load(workload, &[*address], &[*pid], 0, plan.first_warm_up_seconds)?;
+            generator.load(workload, target, 0.0, plan.first_warm_up_seconds)?;
         }
     }
     for workload in workloads {
         for pair in 0..plan.speed_pairs {
             for seat in Seat::order(pair) {
-                let Target { address, pid } = targets[seat.index()];
                 settle(&pids)?;
-                let outcome = generator.load(workload, &[address], &[pid], plan.warm_up_seconds, plan.seconds)?;
+                let outcome = generator.load(workload, &targets[seat.index()], plan.warm_up_seconds, plan.seconds)?;
                 say(&format!(
                     "{}, pair {}, {}: {:.0} ops/s, p50 {:.0} us, p99 {:.0} us, CPU us/op: server {:.2}, generator {:.2}, {}",
                     workload.name,
                     pair + 1,
-                    bench.product(seat).name(),
+                    bench.name(seat),
                     outcome.ops_per_second,
                     outcome.latency_us.p50,
                     outcome.latency_us.p99,
@@ -95,35 +91,15 @@ pub(super) fn compare(
                     outcome.generator_cpu_us_per_op,
                     outcome.tls.as_deref().unwrap_or("plain text"),
                 ));
-                let mut add = |name, unit, better, value| {
-                    results.add(
-                        seat,
-                        Metric {
-                            group: workload.name.to_owned(),
-                            name,
-                            unit,
-                            better,
-                        },
-                        value,
-                    );
-                };
+                let mut add = |name, unit, better, value| results.add(seat, workload.name, (name, unit, better), value);
                 add("throughput", "ops/s", Better::Higher, outcome.ops_per_second);
                 add("latency p50", "us", Better::Lower, outcome.latency_us.p50);
                 add("latency p99", "us", Better::Lower, outcome.latency_us.p99);
                 add("latency p99.9", "us", Better::Lower, outcome.latency_us.p99_9);
                 add("latency max", "us", Better::Lower, outcome.latency_us.max);
-                add(
-                    "server CPU per operation",
-                    "us",
-                    Better::Lower,
-                    outcome.server_cpu_us_per_op,
-                );
-                add(
-                    "generator CPU per operation",
-                    "us",
-                    Better::Neither,
-                    outcome.generator_cpu_us_per_op,
-                );
+                let (server_us, generator_us) = (outcome.server_cpu_us_per_op, outcome.generator_cpu_us_per_op);
+                add("server CPU per operation", "us", Better::Lower, server_us);
+                add("generator CPU per operation", "us", Better::Neither, generator_us);
             }
         }
     }

@@ -95,21 +95,21 @@ fn observers(bench: &Bench) -> Result<String> {
 /// Writes to the leader of a new ensemble at a fixed rate. Returns the leader's peak memory in MiB and the 99th
 /// percentile latency in milliseconds.
 fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
-    let seconds = bench.plan.steady_seconds;
-    let (mut ensemble, leader) = start(bench, seconds)?;
+    let seconds = f64::from(bench.plan.steady_seconds);
+    let (mut ensemble, leader) = start(bench, bench.plan.steady_seconds)?;
     let leader = ensemble.member(leader);
     let (client, quorum) = (leader.client(), leader.quorum());
     let pid = leader.pid().context("the leader has ended")?;
     settle(&[pid])?;
     let zxid = last_zxid(client)?;
     let warm_up = bench.plan.warm_up_seconds;
-    let target = Target { address: client, pid };
-    let write = || bench.generator.steady(target, WRITES_PER_SECOND, warm_up, seconds);
+    let target = Target::one(client, pid);
+    let write = || bench.generator.steady(&target, WRITES_PER_SECOND, warm_up, seconds);
     let outcome = if has_observers {
         thread::scope(|scope| {
             let (counts, stay) = (
                 [READING_OBSERVERS, STALLED_OBSERVERS],
-                warm_up + seconds + MARGIN_SECONDS,
+                warm_up + seconds + f64::from(MARGIN_SECONDS),
             );
             let stand_ins = scope.spawn(move || bench.generator.observers(quorum, zxid, counts, stay));
             wait_for_observers(client)?;

@@ -13,7 +13,7 @@ use zebu_testkit::server::Server;
 
 use super::generator::{Generator, Target, Workload};
 use super::procfs::settle;
-use super::report::{Better, Metric, Results};
+use super::report::{Better, Results};
 use super::{Bench, Seat, say, speed};
 use crate::certificates::{Authority, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm};
 
@@ -86,10 +86,7 @@ fn start(bench: &Bench, seat: Seat, certificates: &Path) -> Result<(Server, Targ
         .line(format!("ssl.keyStore.location={certificates}/server.pem"))
         .line(format!("ssl.trustStore.location={certificates}/ca.pem"));
     let mut server = bench.start_with(seat, &config)?;
-    let target = Target {
-        address: ports::loopback(port),
-        pid: server.process().pid(),
-    };
+    let target = Target::one(ports::loopback(port), server.process().pid());
     Ok((server, target))
 }
 
@@ -102,20 +99,20 @@ fn arrivals(
     results: &mut Results,
 ) -> Result<()> {
     let plan = bench.plan;
-    let pids = targets.map(|target| target.pid);
+    let pids: Vec<u32> = targets.iter().flat_map(|target| target.pids.clone()).collect();
     say("warming up");
     for target in targets {
-        generator.arrivals(*target, 0, plan.first_warm_up_seconds)?;
+        generator.arrivals(target, 0.0, plan.first_warm_up_seconds)?;
     }
     for pair in 0..plan.speed_pairs {
         for seat in Seat::order(pair) {
-            let target = targets[seat.index()];
+            let target = &targets[seat.index()];
             settle(&pids)?;
             let outcome = generator.arrivals(target, plan.warm_up_seconds, plan.seconds)?;
             say(&format!(
                 "{group}, pair {}, {}: {:.0} per second, p50 {:.0} us, p99 {:.0} us, CPU us each: server {:.0}, generator {:.0}, {}",
                 pair + 1,
-                bench.product(seat).name(),
+                bench.name(seat),
                 outcome.arrivals_per_second,
                 outcome.latency_us.p50,
                 outcome.latency_us.p99,
@@ -123,32 +120,13 @@ fn arrivals(
                 outcome.generator_cpu_us_per_arrival,
                 outcome.tls.as_deref().unwrap_or("plain text"),
             ));
-            for (name, unit, better, value) in [
-                ("connections", "per second", Better::Higher, outcome.arrivals_per_second),
-                ("latency p50", "us", Better::Lower, outcome.latency_us.p50),
-                ("latency p99", "us", Better::Lower, outcome.latency_us.p99),
-                (
-                    "server CPU per connection",
-                    "us",
-                    Better::Lower,
-                    outcome.server_cpu_us_per_arrival,
-                ),
-                (
-                    "generator CPU per connection",
-                    "us",
-                    Better::Neither,
-                    outcome.generator_cpu_us_per_arrival,
-                ),
-            ] {
-                let group = group.to_owned();
-                let metric = Metric {
-                    group,
-                    name,
-                    unit,
-                    better,
-                };
-                results.add(seat, metric, value);
-            }
+            let mut add = |name, unit, better, value| results.add(seat, group, (name, unit, better), value);
+            add("connections", "per second", Better::Higher, outcome.arrivals_per_second);
+            add("latency p50", "us", Better::Lower, outcome.latency_us.p50);
+            add("latency p99", "us", Better::Lower, outcome.latency_us.p99);
+            let (server_us, generator_us) = (outcome.server_cpu_us_per_arrival, outcome.generator_cpu_us_per_arrival);
+            add("server CPU per connection", "us", Better::Lower, server_us);
+            add("generator CPU per connection", "us", Better::Neither, generator_us);
         }
     }
     Ok(())
