@@ -337,9 +337,13 @@ mod tests {
 
     #[test]
     fn learner_packets_are_refused_as_leader_messages() {
+        use PacketType::{Ack, AckEpoch, FollowerInfo, ObserverInfo, Request};
+
         for kind in PacketType::ALL {
-            let zeros = [0; 24];
-            match packet(kind, 0, Some(&zeros)) {
+            let is_refused = [FollowerInfo, ObserverInfo, AckEpoch, Ack, Request].contains(&kind);
+            let decoded = packet(kind, 0, Some(&[0; 24]));
+            assert_eq!(decoded.is_err(), is_refused, "{kind:?}");
+            match decoded {
                 Ok(message) => assert_eq!(message.packet_type(), kind),
                 Err(error) => assert_eq!(error.kind, DecodeErrorKind::Unknown(kind.code())),
             }

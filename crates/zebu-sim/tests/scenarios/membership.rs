@@ -85,7 +85,7 @@ fn every_kind_of_reconfiguration_survives_a_server_failure() {
 }
 
 /// The leader fails when only one follower has received a membership change. If that follower survives, the change
-/// completes. If it fails too, the other servers continue without the change, and both failed servers discard the
+/// may complete. If it fails too, the other servers continue without the change, and both failed servers discard the
 /// change when they return.
 #[test]
 fn ensemble_converges_after_a_change_reaches_only_a_minority() {
@@ -115,6 +115,10 @@ fn ensemble_converges_after_a_change_reaches_only_a_minority() {
             ensemble.unblock();
             let next = ensemble.leader_except(Some(leader))?;
             write(&mut ensemble, next, 3)?;
+            let changed: Vec<usize> = (0..7).filter(|index| *index != (leader + 2) % 5).collect();
+            let members = ensemble.members();
+            let is_completed = !follower_is_lost && members == changed;
+            assert!(is_completed || members == [0, 1, 2, 3, 4], "{members:?}");
             ensemble.recover().map(|_| ())
         });
     }
