@@ -120,6 +120,10 @@ fn has(directory: &Path, name: &str) -> bool {
 /// If the data and log directories are two paths to the same directory, uses one path for both. Otherwise, the server
 /// would treat them as separate and find unexpected files in each.
 pub(super) fn unite(config: &mut Config) {
+    // Usually `dataLogDir` is not set. Resolving the paths would then spend dozens of system calls for nothing.
+    if config.data_dir.as_os_str() == config.data_log_dir.as_os_str() {
+        return;
+    }
     let data = |directory: &Path| resolved(&directory.join(DATA));
     if resolved(&config.data_dir) == resolved(&config.data_log_dir)
         || data(&config.data_dir) == data(&config.data_log_dir)
