@@ -221,10 +221,10 @@ fn reload(log: &Log, source: &ConfigSource) {
             let log_level = config.log.level.map(tracing::field::display);
             tracing::info!(log_level, log_format = ?config.log.format, "log.level and log.format were read again; other settings take effect after a restart");
         }
-        Err(error) => tracing::error!("the log continues as before: {error}"),
+        Err(error) => tracing::error!("cannot reload the log settings; keeping the current ones: {error}"),
     });
     if let Err(error) = started {
-        tracing::error!("the log continues as before: {error}");
+        tracing::error!("cannot reload the log settings; keeping the current ones: {error}");
     }
 }
 

@@ -58,7 +58,7 @@ fn server_reads_level_and_format_of_its_log_again_on_sighup() {
     // Reloading an invalid configuration changes nothing.
     fs::write(&config, "log.level=off\ntickTime=x\n").unwrap();
     signal(server.id(), "HUP");
-    log_with(&log, "continues as before", 1);
+    log_with(&log, "keeping the current ones", 1);
     assert_eq!(server.terminate().code(), Some(0));
 }
 

@@ -16,17 +16,17 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const HELP: &str = "\
 Runs simulated ensembles, one for each seed, and reports every violation with its seed.
 
-  --seeds N     so many seeds of each plan [1000]
-  --from N      the first seed [0]
-  --plan NAME   only this plan
-  --threads N   at the same time [the number of cores]
-  --trace       print everything that happens
-  --bugs        say how many seeds each plan needs to find each fault that is put in on purpose
-  --bug NAME    the same for this fault alone
+  --seeds N     number of seeds for each plan [1000]
+  --from N      first seed [0]
+  --plan NAME   run only this plan
+  --threads N   number of simulations to run in parallel [the number of cores]
+  --trace       print every event
+  --bugs        report how many seeds each plan needs to detect each injected fault
+  --bug NAME    like --bugs, for one fault
 
 Examples:
-  campaign --from 10000 --seeds 7200                     a long search in all plans
-  campaign --plan rough --from 7143 --seeds 1 --trace    one ensemble again, with all that it does
+  campaign --from 10000 --seeds 7200                     run a long search in all plans
+  campaign --plan rough --from 7143 --seeds 1 --trace    replay one seed and print its trace
 ";
 
 struct Options {
