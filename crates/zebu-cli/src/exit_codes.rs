@@ -67,8 +67,7 @@ mod tests {
     use super::*;
     use crate::{Cli, check_config, doctor, health, inspect, purge};
 
-    /// Exit codes of the remaining commands, for the generated documentation. These commands have no exit code table in
-    /// their `--help` that could be reused.
+    /// Exit code tables for the commands whose `--help` has no such table. Used for the generated documentation.
     const OTHERS: [(&str, &Codes); 3] = [
         (
             "status",

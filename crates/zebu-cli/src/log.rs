@@ -101,7 +101,7 @@ impl Log {
     }
 }
 
-/// Returns the log filter for a log level. If there is no level, returns the filter from `RUST_LOG`.
+/// Returns the log filter for `level`. If no level is given, uses `RUST_LOG`, or `info` by default.
 fn filter(level: Option<LevelFilter>) -> EnvFilter {
     let filter = match level {
         Some(level) => EnvFilter::new(level.to_string()),

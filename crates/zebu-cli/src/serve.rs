@@ -130,7 +130,7 @@ fn exit(code: ServerExit) -> ExitCode {
 fn raise_descriptor_limit() {
     match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => tracing::debug!(limit, "open files"),
-        // Only log the error, because the server can run with the current limit on open files.
+        // Log the error and continue, because the server can still run with the current limit.
         Err(error) => tracing::warn!("cannot raise the limit of open files: {error}"),
     }
 }
@@ -152,8 +152,8 @@ enum Request {
 /// On SIGQUIT, the server logs what its threads are doing and continues, as a JVM does. The thread that waits for
 /// signals does nothing else, so it can write this report even if every other thread is stuck.
 ///
-/// On SIGHUP, the server reloads its log settings. The kernel also sends SIGHUP when a terminal closes; a server
-/// started from that terminal stops instead.
+/// On SIGHUP, the server reloads its log settings. However, if the signal arrives because the server's terminal has
+/// closed, the server stops.
 fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
     let started = Started::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;

@@ -7,9 +7,9 @@ use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-/// Minimum average upload rate for a request body, in bytes per second. The total time allowed is the time needed to
-/// send the bytes received so far at this rate, plus the timeout for one chunk. Without a minimum rate, a client could
-/// hold its connection forever by sending one byte at a time.
+/// Minimum average upload rate for a request body, in bytes per second. Without a minimum, a client could hold its
+/// connection forever by sending one byte at a time. The client's time budget starts at the timeout for one chunk, and
+/// grows by a second each time this many bytes arrive.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// A request body. It is read from the socket on demand, as the request handler consumes it.

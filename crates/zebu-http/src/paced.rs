@@ -8,8 +8,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// How long the server waits for a client to close its side. If the server closed a socket with unread bytes, the
-/// connection would be reset, and the client could lose the response.
+/// How long the server waits for a client to close its side of the connection. If the server closed a socket with
+/// unread bytes, the connection would be reset, and the client could lose the response.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// A wrapper that adds two safeguards to a client connection. First, a write times out if the client stops reading for

@@ -34,8 +34,8 @@ pub enum Content {
     /// Content chunks, each sent as soon as it arrives, and the total length if known.
     ///
     /// The content ends when the channel's sender is dropped. If the sender reports an error, the connection is closed,
-    /// so the client can tell that the content is incomplete. If the length is unknown, report every failure as an
-    /// error: the client cannot distinguish a dropped sender from the end of the content.
+    /// so the client can tell that the content is incomplete. If the length is unknown, the sender must report every
+    /// failure explicitly: simply dropping the sender would make truncated content look complete.
     Portions(mpsc::Receiver<io::Result<Bytes>>, Option<u64>),
 }
 

@@ -15,8 +15,8 @@ impl<O: Outside> Member<O> {
         self.node.is_from_disk() && !self.is_disk_behind
     }
 
-    /// Returns whether this server may start a snapshot. A server that may have lost data must not take one. Otherwise,
-    /// its data would look complete after a restart, and it would vote in elections.
+    /// Returns whether this server may start a snapshot. A server that may have lost data is not allowed to: the
+    /// snapshot would make its data look complete after a restart, and the server would then vote in elections.
     pub const fn may_snapshot(&self) -> bool {
         self.has_complete_log() && self.peer.is_trusted()
     }

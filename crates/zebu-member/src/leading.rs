@@ -213,7 +213,8 @@ impl<O: Outside> Member<O> {
                 }
                 self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects))
             }
-            // A learner must not serve clients before it has caught up with the leader.
+            // Disconnect a learner that sends a client's request before it has caught up with the leader, or while this
+            // server is not actively leading.
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_leading => {
                 // Choose the reason to log for disconnecting the learner. The learner is not at fault if this server
                 // has stopped leading because a reconfiguration chose a different leader.

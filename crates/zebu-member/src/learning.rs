@@ -17,8 +17,8 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// The state of a follower or observer. `R` is the data needed to save a tree received from the leader. The embedding
-/// program chooses that type.
+/// The state of a follower or observer. `R` is the data needed to save a tree received from the leader. The program
+/// that embeds this crate chooses the type.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
@@ -245,8 +245,9 @@ impl<O: Outside> Member<O> {
                 }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The leader is sending a full tree. The program that embeds this crate receives it and reports when it is
-            // complete. Drop the old tree now to save memory; it is reloaded from disk if the connection breaks.
+            // The leader is sending a full tree. The program that embeds this crate receives the tree and reports when
+            // the transfer is complete. Drop the old tree now to save memory; it is reloaded from disk if the
+            // connection breaks.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
                 self.replace_tree(out, Tree::new(settings), false);
@@ -273,8 +274,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // The search for a server to replicate from is over, so reset its timer. Only observers use this timer,
-                // because they can replicate from a follower as well as from the leader.
+                // This server has found a server to replicate from, so reset the search timer. Only observers use this
+                // timer, to decide when to fall back from the followers to the leader.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);

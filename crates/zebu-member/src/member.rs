@@ -57,9 +57,9 @@ pub struct MemberConfig {
     /// Maximum total size, in bytes, of the transactions waiting to be written to this server's log. This backlog grows
     /// when the disk is slow and the other servers form a quorum without this one.
     pub unlogged_bytes_max: usize,
-    /// Whether any committed ensemble configuration has ever included this server. Until one does, the server keeps its
-    /// original configuration files. Only those files tell it which addresses to listen on and which servers to
-    /// contact.
+    /// Whether any committed ensemble configuration has ever included this server. While this is `false`, the server
+    /// keeps its original configuration files, because they are its only record of which addresses to listen on and
+    /// which servers to contact.
     pub was_member: bool,
 }
 
@@ -346,8 +346,8 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
         }
-        // Do not answer election notifications after one role has ended and before the next election has started. The
-        // answer would still report the old role, so other servers might vote for the old leader again.
+        // A voter does not answer election notifications between the end of its role and the start of the next
+        // election. The answer would still report the old role, so other servers might vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }

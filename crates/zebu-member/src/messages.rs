@@ -9,8 +9,8 @@ use zebu_proto::{OpCode, Zxid};
 /// Decodes a packet sent by a leader.
 ///
 /// # Errors
-/// If the packet is not a leader message, or if the packet or its transaction cannot be decoded. This keeps
-/// transactions that cannot be applied out of the log.
+/// If the packet is not a leader message, or if the packet or its transaction cannot be decoded. Checking the
+/// transaction here ensures that a malformed one never reaches the log.
 pub fn decode_leaders(packet: &QuorumPacket<'_>) -> Result<LeaderMessage<Bytes>, DecodeError> {
     let message = LeaderMessage::decode_as(packet, Bytes::copy_from_slice)?;
     if let Some((zxid, txn)) = message.transaction()

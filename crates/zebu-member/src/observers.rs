@@ -24,8 +24,8 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         message: &LearnerMessage<Bytes>,
     ) -> Result<(), Stopped> {
-        // First forward any pending requests from this server's own clients. One of those clients may have moved to the
-        // observer since, and its requests must stay in order.
+        // First forward any pending requests from this server's own clients. One of those clients may since have moved
+        // to the observer, and its requests must stay in order.
         self.forward(out);
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
@@ -81,7 +81,7 @@ impl<O: Outside> Member<O> {
                 // error transaction.
                 //
                 // A request is rejected if its session has moved to another server, or if clients are not allowed to
-                // send it. Java observers do forward such requests.
+                // send that kind of request. Java observers forward such requests anyway.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

@@ -96,7 +96,8 @@ pub trait Outside {
     /// change must reach the disk before any transaction that is logged after this call.
     ///
     /// # Errors
-    /// If the disk fails. A server that forgot a proposed configuration could split the ensemble in two.
+    /// If the disk fails. This is fatal, because a server that forgot a proposed configuration could split the ensemble
+    /// in two.
     fn keep_proposed_config(&mut self, config: Option<&QuorumConfig>) -> Result<(), Stopped>;
 
     /// Saves the committed ensemble configuration.
@@ -110,7 +111,7 @@ pub trait Outside {
     /// Sets which servers to talk to on the election port.
     fn meet(&mut self, members: &Members);
 
-    /// Applies an ensemble configuration that has taken effect: changes this server's ports and addresses accordingly.
+    /// Updates this server's ports and addresses to match an ensemble configuration that has taken effect.
     fn config_activated(&mut self, config: &Arc<QuorumConfig>, is_observer: bool);
 
     /// Sends a notification on the election port.

@@ -1,8 +1,8 @@
 //! Selects the server to sync from. Followers connect to the leader. Observers connect to a follower if configured to
 //! do so.
 //!
-//! Source: `QuorumPeer.findLearnerMaster`, `Observer.findLearnerMaster`. Unlike zebu, an observer in Java ZooKeeper
-//! tries one follower per election, and never the leader.
+//! Source: `QuorumPeer.findLearnerMaster`, `Observer.findLearnerMaster`. Unlike a zebu observer, a Java observer tries
+//! only one follower per election and never falls back to the leader.
 
 use alloc::vec::Vec;
 
@@ -57,8 +57,8 @@ impl<O: Outside> Member<O> {
         let mut routes = masters(members.committed(), leader, port, self.master.last, |end| {
             out.random_below(end)
         });
-        // Observers should not add load to the leader during a brief follower outage. But if no follower accepts this
-        // observer for a long time, using the leader is better than having no service.
+        // Fall back to the leader if there is no follower to try, or if none has accepted this observer for a long
+        // time. The delay keeps observers from adding load to the leader during a brief follower outage.
         if routes.is_empty() || now.since(since) >= self.config.master_patience_ms {
             routes.extend(leader_route(members, leader));
         }

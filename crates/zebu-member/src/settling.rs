@@ -13,7 +13,7 @@ use crate::outside::{Event, MemberRole, Outside};
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
 /// Minimum time, in milliseconds, between two leadership handovers caused by a nearly full disk. This applies after a
-/// successful handover, meaning that this server went on to follow another leader. After a failed handover, the longer
+/// successful handover, meaning that this server then followed another leader. After a failed handover, the longer
 /// `MAKE_WAY_INTERVAL_MS` applies.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 

@@ -22,7 +22,7 @@ impl<O: Outside> Member<O> {
     /// Returns whether to log transactions.
     pub(crate) fn writes_log(&self) -> bool {
         // An observer that becomes a voter starts logging again. It first reloads its data from disk to discard the
-        // transactions that it had only in memory, because they would leave a gap in the log.
+        // transactions that it had only in memory, because otherwise there would be a gap in the log.
         let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
         self.config.observer_writes_log || begins_to_vote
     }

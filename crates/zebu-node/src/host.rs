@@ -13,7 +13,7 @@ use crate::session::Expired;
 use crate::watch::WatchTable;
 
 /// Signals that the server must stop because of a fatal error, such as a disk failure. The `Host` implementation has
-/// already recorded the reason. It makes no further calls to the `Node`, so requests in flight are never answered.
+/// already recorded the reason, and makes no further calls to the `Node`, so requests in flight are never answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
@@ -81,8 +81,7 @@ pub trait Host {
     fn expired(&mut self, session: Expired);
 }
 
-/// A summary of how far this server has got in applying transactions to its tree. The node passes it to its `Host`
-/// after applying transactions.
+/// The server's progress in applying transactions to its tree. The `Node` reports this to its `Host` after each batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// The zxid of the last transaction that was applied before this batch.

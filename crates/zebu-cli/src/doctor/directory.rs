@@ -17,8 +17,8 @@ const AREA: &str = "data";
 /// Maximum number of file names listed in one finding.
 const NAMES_MAX: usize = 5;
 
-/// Warn if there are more snapshots than this and automatic purging is off. In that case, probably nothing is deleting
-/// the old snapshots.
+/// Snapshot count above which to warn if automatic purging is off. Having this many suggests that nothing else is
+/// deleting old snapshots either.
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
@@ -77,7 +77,7 @@ struct Contents {
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
-    /// Marker files that show that the server has not finished copying the leader's data.
+    /// Marker files indicating that the server has not finished copying the leader's data.
     refills: Vec<String>,
     unknown: Vec<String>,
     /// Files whose owner differs from the directory's owner.

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::finding::{Findings, Severity};
 
-/// Recommended minimum open file limit. Each connection needs a file descriptor, so a server with a lower limit and
-/// many clients refuses connections.
+/// Recommended minimum open file limit. Each connection needs a file descriptor, so with a lower limit, a busy server
+/// may have to refuse connections.
 const FILES_WANTED: u64 = 10_000;
 
 /// Names of programs that set the clock, as they appear in `/proc/PID/comm` (truncated to 15 characters).

@@ -118,7 +118,8 @@ impl Doctor {
         Ok(findings)
     }
 
-    /// Loads the configuration. Reports only whether it is valid, and refers to `zebu check-config` for the details.
+    /// Loads the configuration. Reports only whether it is valid, and refers the user to `zebu check-config` for the
+    /// details.
     fn configuration(&self, file: &Path, findings: &mut Findings) -> Option<Config> {
         let explanation = explain(Some(file), &self.defines.properties());
         let see = format!("zebu check-config {} explains each line", file.display());
@@ -163,7 +164,8 @@ fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), Strin
     Ok((file, servers))
 }
 
-/// Returns the client addresses of the server that `config` describes and of the other servers in its server list.
+/// Returns the client addresses to query: one for the server that `config` describes, and one for each of the other
+/// servers that it lists.
 fn listed(config: &Config, uses_tls: bool) -> Vec<Server> {
     let membership = &config.ensemble.membership;
     let own_id = config.server_id.filter(|_| config.is_distributed());

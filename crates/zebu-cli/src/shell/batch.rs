@@ -16,8 +16,8 @@ use super::{events, output, report, zk_cli};
 /// Runs every line, even if an earlier one failed. The exit code is 1 if any line failed.
 ///
 /// With `Format::ZkCli` or after `quit`, only the last command determines the exit code, as in zkCli. Scripts written
-/// for zkCli rely on earlier failures being ignored. For example, a script may create a node that already exists and
-/// still expect to succeed.
+/// for zkCli rely on earlier failures being ignored. For example, a script may try to create a node that already exists
+/// and still expect exit code 0.
 ///
 /// # Errors
 /// If lines cannot be read, results cannot be written, or the session's thread cannot be started.

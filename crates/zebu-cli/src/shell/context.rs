@@ -23,7 +23,7 @@ pub(crate) struct Settings {
     pub(crate) read_only: bool,
     /// Maximum frame size in either direction.
     pub(crate) frame_bytes_max: usize,
-    /// Whether to wait for the first connection. If there is none within `timeout`, the shell fails to start.
+    /// Whether the shell waits for a connection at startup, and fails if it cannot connect within `timeout`.
     pub(crate) wait_for_connection: bool,
     /// TLS and SASL settings.
     pub(crate) protection: Protection,

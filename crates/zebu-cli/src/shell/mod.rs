@@ -153,9 +153,9 @@ impl Shell {
 
     /// Loads the TLS and SASL credentials. A failed login is normally an error.
     ///
-    /// With `--zkcli`, the commands run unauthenticated instead, as in zkCli. The reason is that the Java client
-    /// settings may be meant for a server, and may name files that only the server's user can read. This fallback does
-    /// not apply if the login was requested with `--user` or `--jaas`.
+    /// With `--zkcli`, the commands run unauthenticated instead, as in zkCli, because the Java client settings may be
+    /// meant for a server, and may name files that only the server's user can read. This fallback does not apply if the
+    /// login was requested with `--user` or `--jaas`.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

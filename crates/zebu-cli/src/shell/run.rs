@@ -376,7 +376,7 @@ impl Nodes<'_> {
 
     fn set_acl_below(&self, path: &NodePath, acl: &[zebu_proto::Acl], version: i32) -> Result<Outcome, ShellError> {
         let root = self.chroot.full(path);
-        // List all nodes before changing any. The new ACL may remove the permission to read them.
+        // List all nodes before changing any, because the new ACL may revoke our permission to list children.
         let mut paths = Vec::new();
         let denied = subtree::walk(self.client, &root, false, &mut |full| {
             paths.push(full.to_owned());

@@ -63,8 +63,8 @@ pub(crate) fn walk(
     visit: &mut dyn FnMut(&str) -> Result<Visit, ShellError>,
 ) -> Result<Denied, ShellError> {
     let mut denied = Denied::default();
-    // Nodes whose children have not been visited yet, grouped by depth. Recursion could overflow the stack on a deep
-    // tree.
+    // Nodes whose children have not been visited yet, grouped by depth. The walk is iterative, because recursion could
+    // overflow the stack on a deep tree.
     let mut levels: Vec<VecDeque<Unvisited>> = Vec::new();
     let mut children = client.children(root, watch).reading(root)?.0;
     if visit(root)? == Visit::Stop {

@@ -110,7 +110,8 @@ pub(super) fn announce() -> Announce {
     })
 }
 
-/// Stops using the session, at the end of the input or after a single command.
+/// Closes the session at the end of the input or after a single command. With `Format::ZkCli`, leaves the session open
+/// and just stops printing events.
 ///
 /// zkCli closes its session only on `quit` and `close`. Otherwise it just closes the connection, without printing an
 /// event, so ephemeral nodes and locks remain until the session expires.

@@ -151,8 +151,8 @@ pub(crate) struct Monitored {
     pub(crate) synced_voters: Option<u64>,
     /// Number of synchronized observers that are connected directly to the leader.
     pub(crate) synced_observers: Option<u64>,
-    /// How many times since startup the digest (checksum) of this server's tree has differed from the leader's after a
-    /// transaction.
+    /// Number of transactions since startup after which this server's tree digest (checksum) differed from the
+    /// leader's.
     pub(crate) digest_mismatches: Option<u64>,
     /// Approximate size of the server's tree, in bytes.
     pub(crate) data_bytes: Option<u64>,

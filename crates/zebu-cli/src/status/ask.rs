@@ -148,8 +148,8 @@ impl Ask {
                 Ok(bytes) => answer.extend_from_slice(&chunk[..bytes]),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(too_late()),
-                // Accept the response despite the connection reset. Java servers cause one when they close the
-                // connection without reading all input.
+                // Accept the response despite the connection reset. A Java server resets the connection if it closes
+                // its socket with input still unread.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !answer.is_empty() => {
                     return Ok(answer);
                 }

@@ -315,8 +315,8 @@ impl Verdict {
         let mut known = known.peekable();
         let Some((first, list)) = known.next() else { return };
         for (other, theirs) in known {
-            // Compare the lists by their members. A list's version number is meaningful only if the ensemble uses
-            // dynamic reconfiguration.
+            // Compare the lists by their members rather than their versions. A version number is meaningful only if the
+            // ensemble uses dynamic reconfiguration.
             if !list.has_same_servers(theirs) {
                 self.problem(format!(
                     "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \

@@ -62,7 +62,8 @@ impl Word {
             return Err(Failure::of_arguments(text));
         };
         let ask = Ask::without_login(&self.protection, self.timeout)?;
-        // If a TLS port receives a command in plain text, it may wait for more bytes, or close the connection.
+        // A TLS port that receives a plaintext command either waits for more bytes or closes the connection. Neither
+        // reveals the cause, so add a hint to the error.
         let hint = match ask.protection.tls {
             None => ". A port for TLS needs --trust-store",
             Some(_) => "",

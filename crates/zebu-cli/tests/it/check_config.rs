@@ -59,7 +59,7 @@ zoo.cfg
     assert!(!output.contains("sw0rdfish"));
 }
 
-/// Editors save files in different encodings and with different line endings.
+/// A file's encoding and line endings depend on the editor that saved it, and must not affect the settings.
 #[test]
 fn file_has_the_same_meaning_in_every_encoding() {
     let utf16: Vec<u8> = format!("\u{feff}{FILE}")

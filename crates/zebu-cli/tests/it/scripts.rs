@@ -48,8 +48,8 @@ fn status_asks_at_an_ipv6_address_with_and_without_brackets() {
     }
 }
 
-/// The files `java.env` and `zookeeper-env.sh` often name the server's JAAS file, which only the server's user can
-/// read.
+/// A JVM option that names an unreadable JAAS file. This is common in practice: `java.env` and `zookeeper-env.sh` often
+/// name the server's JAAS file, which only the server's user can read.
 const OF_THE_SERVER: &str = "-Djava.security.auth.login.config=/no/such/jaas.conf";
 
 #[test]

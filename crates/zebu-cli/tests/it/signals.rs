@@ -11,8 +11,9 @@ fn signal_ends_a_server_that_is_still_starting() {
     let config = dir.path().join("zoo.cfg");
     assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
     let mut process = serve().arg(&config).stderr(Stdio::null()).spawn().unwrap();
-    // The configuration file is a named pipe. Opening it for writing blocks until the server has opened it for reading.
-    // The server then waits for its configuration, which never arrives.
+    // Stall the server during startup by using a named pipe as its configuration file. Opening the pipe for writing
+    // blocks until the server has opened it for reading. The server then waits for its configuration, which never
+    // arrives.
     let _writer = fs::File::options().write(true).open(&config).unwrap();
     terminate(&process);
     assert_eq!(end_of(&mut process).code(), Some(0));

@@ -347,8 +347,8 @@ fn status_script_asks_a_server_that_has_only_a_port_for_tls() {
     );
     let expected =
         format!("Client port found: {port}. Client address: 127.0.0.1. Client SSL: true.\nMode: standalone\n");
-    // With SERVER_JVMFLAGS, `zkServer.sh status` uses the server's settings, which also enable certificate revocation
-    // checks.
+    // `zkServer.sh status` must also work with the server's settings from SERVER_JVMFLAGS, even if they enable
+    // certificate revocation checks.
     let of_server = format!("{flags} -Dzookeeper.ssl.crl=true");
     for (variable, flags) in [("CLIENT_JVMFLAGS", &flags), ("SERVER_JVMFLAGS", &of_server)] {
         let output = status(variable, flags);

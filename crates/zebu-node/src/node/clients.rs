@@ -104,8 +104,8 @@ impl<C: Connection> Clients<C> {
         key
     }
 
-    /// Removes a connection. Returns its client state, and whether its session was still using this connection rather
-    /// than a newer one.
+    /// Removes a connection. Returns the client's state, and whether the client's session was still using this
+    /// connection rather than a newer one.
     pub(super) fn remove(&mut self, conn: ConnId) -> Option<(Client<C>, bool)> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();

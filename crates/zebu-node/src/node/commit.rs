@@ -53,8 +53,8 @@ pub(super) struct History {
     /// received from a leader, this is `false` until that tree is saved to disk.
     is_from_disk: bool,
     pub(super) digests: Digests,
-    /// The zxid that marks the start of the most recent epoch in which this server had a leader. Its counter is 0. No
-    /// transaction has this zxid, but Java leaders report it to clients as their last zxid.
+    /// The zxid that marks the start of the most recent epoch in which this server had a leader. No transaction has
+    /// this zxid, because its counter is 0, but Java leaders report it to clients as their last zxid.
     pub(super) begun: Zxid,
 }
 

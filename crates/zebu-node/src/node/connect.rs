@@ -27,7 +27,7 @@ impl<C: Connection> Node<C> {
         let common = &mut self.common;
         if request.last_zxid_seen > replica.tree().last_zxid().max(common.history.begun) {
             // The client has seen transactions that this server has not applied yet. Close the connection without
-            // replying. The client would take an error reply to mean that its session has expired.
+            // replying, because the client would take an error reply to mean that its session has expired.
             outputs.close(conn, Close::Now);
             return;
         }
@@ -121,8 +121,8 @@ impl<C: Connection> Common<C> {
     /// Returns whether there are such writes.
     ///
     /// A client that loses its connection does not know whether its last write took effect, so it checks right after
-    /// reconnecting. If it looked for its lock node just before the node was created, it would create a second one, and
-    /// the first would never be deleted.
+    /// reconnecting. Without this wait, the client could look for its lock node just before the node is created. It
+    /// would then create a second lock node and never delete the first.
     fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
         let due = match learning.filter(|learning| learning.has_left_behind(session)) {
             // The session's earlier writes may not have reached the leader yet, so send the leader a sync request. The

@@ -22,8 +22,8 @@ use crate::session::Expired;
 
 /// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Units of `EXPIRY_BUDGET` that it costs to close one expired session. For comparison, checking whether a session has
-/// expired costs one unit. Deleting one of its ephemeral nodes also costs one unit.
+/// Cost of closing one expired session, in units of `EXPIRY_BUDGET`. For comparison, it costs one unit to check a
+/// session for expiry or to delete an ephemeral node.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -228,7 +228,7 @@ impl<C: Connection> Node<C> {
     /// Checks, on behalf of a learner, whether a reconnecting client's session still exists. If so, the learner takes
     /// over the session.
     ///
-    /// Send the answer only after the results of all the session's in-flight transactions
+    /// Send the answer only after sending the results of all the session's in-flight transactions
     /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the
     /// reply to the client's next request.
     ///

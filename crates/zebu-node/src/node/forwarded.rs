@@ -1,5 +1,5 @@
-//! Rewrites or refuses requests that would crash or hang a Java leader, and with it the ensemble. A zebu leader refuses
-//! these requests itself, but a learner does not know which implementation its leader runs.
+//! Rewrites or refuses requests that would bring down the ensemble by crashing or hanging a Java leader. A zebu leader
+//! refuses these requests itself, but a learner does not know which implementation its leader runs.
 //!
 //! Source: `PrepRequestProcessor`, `DataTree.createNode`.
 
@@ -23,19 +23,19 @@ pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCod
 }
 
 /// Makes a request safe to forward, so that it cannot crash or hang a Java leader. Returns the body to send, or an
-/// error code if the request must not be forwarded. This is [`for_any_leader`] for callers that have already decoded
-/// `body`. They pass the result as `request`.
+/// error code if the request must not be forwarded. Works like [`for_any_leader`], but takes the result of decoding
+/// `body` as `request`.
 pub(super) fn safe_for_any_leader<'a>(
     op: OpCode,
     request: Result<Request<'_>, DecodeError>,
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // This multi cannot be decoded, so forward it with an empty body. Some leaders never answer a malformed multi.
-        // But all leaders answer an empty body with an error transaction, so the client gets a reply.
+        // Forward an undecodable multi with an empty body, so that the client gets a reply. Some leaders never answer a
+        // malformed multi, but all of them answer an empty body with an error transaction.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
-        // A Java leader creates no transaction for a request that it cannot decode, so the client would never get a
-        // reply.
+        // Refuse the request here. A Java leader creates no transaction for a request that it cannot decode, so
+        // forwarding this one would leave the client without a reply.
         Err(_) => Err(ErrorCode::MarshallingError),
         Ok(Request::Create(create)) if is_fatal(&create) || is_ttl_without_ttl(&create) => Err(ErrorCode::BadArguments),
         Ok(Request::Delete { path, .. }) if quota::is_fatal(&path) => Err(ErrorCode::BadArguments),

@@ -322,7 +322,7 @@ impl<C: Connection> Node<C> {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);
-        // Add the session if this server does not know it yet: the transaction that created it may still be on its way.
+        // Add the session if it is still unknown here, because its createSession transaction may still be in flight.
         let sessions = &mut self.common.clients.sessions;
         let renewed = sessions.renew(session, timeout_ms, now.mono);
         let handle = renewed.unwrap_or_else(|| sessions.add(session, timeout_ms, now.mono));

@@ -61,7 +61,7 @@ pub struct NodeConfig {
     /// `reconfigEnabled`: clients may change the ensemble's configuration.
     pub reconfig_enabled: bool,
     /// `standaloneEnabled`: a configuration with a single server means standalone mode. A running ensemble cannot
-    /// switch to that mode, so a reconfiguration must leave at least two voters if this is set.
+    /// switch to that mode, so when this is set, a reconfiguration must keep at least two voters.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`: a server may have several addresses. All servers must have the same setting.
     pub several_addresses: bool,
@@ -113,9 +113,9 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
-/// Identifies the server that a session's client last connected to. Leaders track this, and so do followers that serve
-/// observers. They remember the owner after the client disconnects, in order to recognize delayed requests forwarded by
-/// other servers.
+/// A session's owner: the server that the session's client last connected to. Leaders track this, and so do followers
+/// that serve observers. They remember the owner after the client disconnects, in order to recognize delayed requests
+/// forwarded by other servers.
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -294,7 +294,8 @@ impl<C: Connection> Node<C> {
         common.history.begun = Zxid::epoch_start(epoch);
         // Start checking digests at the last committed transaction. Earlier digests may not match, because the leader's
         // tree can change while it is being copied to this server. The leader sends and commits all such changes before
-        // UPTODATE, so the copy is consistent from here on. Source: `LearnerHandler.run`, before UPTODATE.
+        // UPTODATE, so the copy is consistent as of the last committed transaction. Source: `LearnerHandler.run`,
+        // before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }

@@ -49,7 +49,7 @@ impl ClientRequests {
 }
 
 /// Returns whether requests with opcode `op` must always go through the `Node`. This is true of all writes and, in an
-/// ensemble, of syncs. Other requests only need the `Node` while their connection has earlier requests in flight.
+/// ensemble, of syncs. Other requests need the `Node` only while their connection has earlier requests in flight.
 #[inline]
 #[must_use]
 pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
@@ -271,8 +271,8 @@ impl<C: Connection> Node<C> {
     /// Handles a request from a learner: a client write, or a request to create or close a session. Always produces a
     /// transaction, because the learner waits for one with this session and xid.
     ///
-    /// This includes operations that clients should never send, because Java learners forward three of them:
-    /// `createSession`, `check` and `deleteContainer`. Only releases before 3.8.5 and 3.9.3 forward `check`.
+    /// Even operations that clients should never send produce a transaction, because Java learners forward three of
+    /// them: `createSession`, `check` and `deleteContainer`. Only releases before 3.8.5 and 3.9.3 forward `check`.
     /// `deleteContainer` is internal to the leader, and a Java leader executes it without checking ACLs.
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
@@ -286,9 +286,9 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a closed connection. The caller must remove the connection's watches. Drops any requests still queued
-    /// behind earlier ones, and returns their count and total length. Writes that this server has already turned into
-    /// transactions still take effect, and [`Outputs::abandoned`] is called as each one is applied.
+    /// Handles a closed connection. Drops the connection's queued requests, and returns their count and total length.
+    /// Writes that this server has already turned into transactions still take effect, and [`Outputs::abandoned`] is
+    /// called as each one is applied. The caller must remove the connection's watches.
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some((client, was_bound)) = self.common.clients.remove(conn) else {
@@ -407,8 +407,8 @@ impl Deciding {
     /// created the session, it checks that the session is local and still alive. If another server created the session,
     /// that server is trusted to have checked it.
     ///
-    /// Returns `false` for a global session that ended recently. A learner that does not know this yet may still
-    /// forward the session's writes, and they must be refused. (Java ZooKeeper carries out such writes.)
+    /// Returns `false` for a global session that ended recently. A learner that is not yet aware that the session has
+    /// ended may still forward writes for it, and those must be refused. (Java ZooKeeper carries out such writes.)
     fn may_be_local<C: Connection>(&self, common: &Common<C>, session: SessionId) -> bool {
         let leading = self.leading.as_ref();
         let was_global = leading.is_some_and(|leading| leading.recently_ended.contains(session));

@@ -1,6 +1,6 @@
 //! `zkTxnLogToolkit.sh`: prints a log file, or copies it with corrected checksums or truncated at a given transaction.
 //!
-//! This differs from Java ZooKeeper in two ways: no copy is left if the user aborts or `--chop` fails, and a failed
+//! This differs from Java ZooKeeper in two ways: no copy remains if the user aborts or `--chop` fails, and a failed
 //! `--chop` exits with code 2. Java ZooKeeper leaves an incomplete copy and exits with 0, so a script could end up
 //! replacing the log with that copy.
 //!
@@ -198,8 +198,8 @@ impl LogToolkit {
     }
 }
 
-/// Ignores output errors, so that the copy is still written if the pipe closes early, as in `zkTxnLogToolkit.sh -r -y
-/// log.1 | head`.
+/// A writer that ignores errors, so that the log is still copied if the output pipe closes early, as in
+/// `zkTxnLogToolkit.sh -r -y log.1 | head`.
 struct Unfailing<'a>(&'a mut dyn Write);
 
 impl Write for Unfailing<'_> {

@@ -63,8 +63,8 @@ impl Drop for NewFile {
     }
 }
 
-/// Syncs the directory that contains a file, so that the file's name survives a crash. Some file systems do not support
-/// this, which does not affect the file's contents.
+/// Syncs the directory that contains a file, so that the file's name survives a crash. Some file systems cannot sync
+/// directories, but the file's contents do not depend on this step.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk.sync_dir(directory.unwrap_or(Path::new(".")))

@@ -120,8 +120,8 @@ impl SnapshotComparer {
         )
     }
 
-    /// Runs the comparisons that the user requests interactively. Java ZooKeeper's version of this tool crashes with a
-    /// stack trace at the end of the input.
+    /// Runs the comparisons that the user requests interactively. Returns normally at the end of the input, whereas
+    /// Java ZooKeeper's tool crashes with a stack trace.
     fn answer(
         &self,
         left: &Levels,

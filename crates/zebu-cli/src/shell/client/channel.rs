@@ -27,8 +27,9 @@ pub(crate) struct Channel {
 /// Writes to a connection. Only one thread may write at a time.
 pub(crate) struct Sender {
     socket: TcpStream,
-    /// TLS state; `None` on a plaintext connection. The lock is never held during socket I/O. Otherwise, a blocked
-    /// write would stall the reading thread, and the server may not accept more data until its replies are read.
+    /// TLS state; `None` on a plaintext connection. The lock is never held during socket I/O, because that could
+    /// deadlock: a blocked write would stall the reading thread, and the server may stop accepting data until its
+    /// replies are read.
     records: Option<Arc<Mutex<Records>>>,
 }
 

@@ -36,8 +36,8 @@ use session::{Reply, Session};
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
 ///
-/// The connection stays open when a request times out. Detecting a dead or stuck server is left to pings. The server
-/// replies in order, so a stuck request also blocks the replies to pings.
+/// The connection stays open when a request times out. The client relies on pings to detect a dead or stuck server.
+/// Because the server replies in order, a stuck request also blocks the replies to pings.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
 /// the server.
@@ -57,7 +57,7 @@ pub(crate) struct Client {
 
 impl Client {
     /// Starts connecting and returns immediately. The session's thread calls `on_event` for each event, and blocks
-    /// until it returns.
+    /// until the callback returns.
     ///
     /// # Errors
     /// If the thread cannot be started.
@@ -311,7 +311,8 @@ impl Client {
     /// the session.
     ///
     /// # Errors
-    /// If the server refuses the credentials. It then closes the connection, and the client does not send them again.
+    /// If the server refuses the credentials. The server then closes the connection, and the client does not resend the
+    /// credentials.
     pub(crate) fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), ClientError> {
         let request = Request::Auth {
             scheme: scheme.into(),

@@ -10,8 +10,8 @@ use zebu_proto::path;
 /// Default port, for servers given without one.
 pub(crate) const DEFAULT_PORT: u16 = 2181;
 
-/// A server as given by the user. The client resolves its name again for each connection attempt, so it finds a server
-/// whose address has changed.
+/// A server's host and port, as given by the user. The host name is resolved on every connection attempt, in case the
+/// server's address has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Server {
     host: String,
@@ -89,8 +89,8 @@ pub(crate) enum ServersError {
 }
 
 impl Servers {
-    /// Parses a connect string. Skips empty entries, like Java's client, because scripts often write a comma after each
-    /// server.
+    /// Parses a connect string. Like the Java client, skips empty entries, because scripts often write a comma after
+    /// each server.
     ///
     /// # Errors
     /// If the string contains no server, or any part of it is invalid.

@@ -754,7 +754,7 @@ fn watch_of(request: &Request<'_>) -> Option<(WatchKind, String)> {
     }
 }
 
-/// Returns the length of a request's data field. No other field can be arbitrarily long.
+/// Returns the length of the node data in a create or setData request, or 0 for any other request.
 fn data_bytes(request: &Request<'_>) -> usize {
     match request {
         Request::Create(create) => create.data.map_or(0, <[u8]>::len),

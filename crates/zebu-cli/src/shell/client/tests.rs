@@ -66,7 +66,7 @@ impl Peer {
         frame
     }
 
-    /// Reads the next request, skipping pings. Returns its xid, opcode and record.
+    /// Reads the next request, skipping pings. Returns the request's xid, opcode and serialized body.
     fn read_request(&mut self) -> (Xid, OpCode, Vec<u8>) {
         loop {
             let frame = self.read_frame();
