@@ -116,7 +116,7 @@ pub struct Options {
     record: bool,
 }
 
-/// How often and how long each measurement runs, as set by the command-line options.
+/// The repetition counts and durations of the measurements, as set by the command-line options.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     /// How many times to run each workload against each server.
@@ -134,7 +134,7 @@ pub struct Plan {
     pub seconds: f64,
     /// Duration of each fixed-rate write run, in seconds.
     pub steady_seconds: u32,
-    /// How many times to kill the leader of each ensemble. The leader is also stopped cleanly this many times.
+    /// Number of failovers of each kind (leader killed, leader stopped cleanly) to measure per ensemble.
     pub failovers: u32,
     /// Whether to verify the data after a restart by reading every znode. Otherwise only the znode count is checked.
     /// The full read is done once per server, and takes half a minute with a Java server.

@@ -136,8 +136,8 @@ fn brief(member: &Member) -> Result<Command> {
     if member.program() == Product::Zebu {
         return Ok(command);
     }
-    // The command is printed for the user to run, so keep it short by using Debian's start script. The command that the
-    // test harness uses spells out the whole class path.
+    // Use Debian's start script to keep the command short, because it is printed for the user to run. The test
+    // harness's own command would spell out the whole class path.
     let mut brief = Command::new("/usr/share/zookeeper/bin/zkServer.sh");
     brief.arg("start-foreground").arg(member.folder().join("zoo.cfg"));
     Ok(brief)

@@ -35,7 +35,7 @@ enum Command {
         #[arg(long)]
         ensemble: bool,
     },
-    /// Run the tests of Java clients against the Java server and record those that pass, as the baseline for zebu
+    /// Run the Java client test suites against the Java server and record the passing tests as the baseline for zebu
     RecordJavaClients {
         /// Number of runs; a test is added to the baseline only if it passes in all of them
         #[arg(long, default_value_t = 3)]

@@ -191,8 +191,8 @@ impl StepReport {
     }
 }
 
-/// Returns the last few output lines of every failed step, or nothing if all passed. They are printed last, so that
-/// even a long run ends with the reasons for its failures.
+/// Returns the last few output lines of every failed step, or nothing if all passed. This text is printed at the very
+/// end, so that the reasons for the failures are easy to find even after a long run.
 pub fn failures(reports: &[StepReport]) -> String {
     const LINES_MAX: usize = 40;
     let mut text = String::new();

@@ -55,7 +55,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     let mut reports = Vec::new();
     thread::scope(|scope| {
-        // Install in the background, since it mostly waits for downloads. Steps without prerequisites can start now.
+        // Installation mostly waits for downloads, so run it in the background while steps without prerequisites start.
         scope.spawn(|| LazyLock::force(&installation));
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {

@@ -210,9 +210,8 @@ impl Learner {
         self.leader
     }
 
-    /// Returns the recent transactions that are kept in memory. Once the leader's epoch is established, the result
-    /// contains only committed transactions, which are never rolled back. Until then, newly committed transactions are
-    /// not added to it.
+    /// Returns the recent transactions that are kept in memory. New commits are added only once the leader's epoch is
+    /// established. From then on, every transaction in the result is committed and will never be rolled back.
     pub(crate) const fn history(&self) -> &RecentHistory {
         &self.history
     }
@@ -433,7 +432,7 @@ impl Learner {
         }
     }
 
-    /// Reports that more of the leader's tree has arrived. This resets the timeout for hearing from the leader, because
+    /// Reports that more of the leader's tree has arrived. This restarts the timeout on the leader connection, because
     /// the whole transfer may take longer than `initLimit`.
     pub(crate) fn tree_comes(&mut self, now: Millis) {
         if self.stage == Stage::Loading {
@@ -497,8 +496,8 @@ impl Learner {
         }
     }
 
-    /// Records a commit. Nothing is applied before the leader is established, because a transaction might still have to
-    /// be undone.
+    /// Records a commit. Transactions are applied only once the leader's epoch is established, because until then they
+    /// might have to be undone.
     fn commit(&mut self, zxid: Zxid, out: &mut Effects) {
         if self.stage == Stage::Syncing && (zxid <= self.history.last() || zxid == self.committed) {
             return;

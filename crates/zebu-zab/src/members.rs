@@ -13,9 +13,9 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server knows only from other servers' reports. This server will follow a leader
-    /// elected under that configuration. However, decisions such as committing a transaction do not need a quorum of
-    /// its voters.
+    /// A newer configuration that this server knows only from other servers' reports. It is kept so that this server
+    /// can follow a leader elected under it. This configuration plays no part in the quorum for decisions such as
+    /// committing a transaction.
     heard: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -280,8 +280,8 @@ mod tests {
         assert!(members.is_changing());
         assert!(members.forget_unlogged(Zxid(8)));
         assert!(!members.is_changing());
-        // The version of an ensemble's first configuration is the first zxid of an epoch. That zxid is not a
-        // transaction, so it is never in the log.
+        // An ensemble's first configuration must be kept even though it is not in the log. Its version is the zxid that
+        // marks the start of an epoch, and no transaction has that zxid.
         let first = Zxid::epoch_start(zebu_proto::Epoch(1));
         let mut members = Members::dynamic(config(&[1, 2], 0), Some(config(&[1, 2], first.0)));
         assert!(!members.forget_unlogged(Zxid::ZERO));

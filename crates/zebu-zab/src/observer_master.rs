@@ -269,8 +269,8 @@ impl ObserverMaster {
         };
         let start = Zxid::epoch_start(epoch);
         let last = follower.history.last();
-        // The observer is ahead of this follower, so make it wait. Normally the follower soon receives the missing
-        // commits. If the epoch ends first, the connection is closed anyway. Java ZooKeeper instead makes the observer
+        // If the observer is ahead of this follower, make the observer wait. Either the follower soon receives the
+        // missing commits, or the epoch ends and the connection is closed. Java ZooKeeper instead makes the observer
         // truncate its extra transactions.
         if last_zxid > last && last_zxid.epoch() == epoch && last_zxid != start {
             return self.set_stage(id, Stage::Ahead { last_zxid }, now);

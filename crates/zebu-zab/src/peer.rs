@@ -36,8 +36,8 @@ pub struct PeerConfig {
     pub times: Times,
     /// Election timeouts.
     pub election: ElectionTimes,
-    /// Whether this server may have lost data. Its data directory is empty, although other servers may have data. Such
-    /// a server must not vote until it has received a leader's history.
+    /// Whether this server may have lost data, meaning that its data directory is empty while other servers may have
+    /// data. Such a server is not allowed to vote until it has received a leader's history.
     pub is_untrusted: bool,
 }
 
@@ -117,8 +117,7 @@ pub struct Faults {
     /// Injects a bug: the server ignores the order of epochs. It follows leaders of past epochs. As leader, it admits
     /// followers that have accepted a later epoch.
     pub goes_back: bool,
-    /// Whether this server, as leader, sends commits to followers that are still being synchronized. Java leaders do
-    /// this too.
+    /// Makes this server behave like a Java leader by sending commits to followers that are still being synchronized.
     pub commits_early: bool,
     /// Injects a bug that Java leaders have: the leader sends TRUNC without making sure that the learner's log contains
     /// the zxid to truncate to.
@@ -374,9 +373,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change from the log, forget that change. This must happen before
-        // new transactions are appended. A change is recognized as removed only while its zxid is beyond the end of the
-        // log.
+        // If the truncation removed a configuration change from the log, forget that change now. The removal is
+        // detected by the change's zxid lying beyond the end of the log, so appending new transactions would hide it.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -555,8 +553,8 @@ impl Peer {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
                 // Ignore the leader's configuration for now, because it is older than a change that this server has
-                // seen. That change may stay in the log until the leader's snapshot is installed. The server must still
-                // know about the change if it crashes before then. The learner emits `ConfigProposed` again after the
+                // seen. That change may stay in the log until the leader's snapshot is installed, so it must not be
+                // forgotten if the server crashes before then. The learner emits `ConfigProposed` again after the
                 // installation.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}

@@ -238,7 +238,7 @@ fn write_until(address: SocketAddr, is_over: &AtomicBool) -> Result<Vec<(Instant
 
 /// Kills, stops or freezes the leader. Returns the time until a write is acknowledged again.
 fn failover(bench: &Bench, seat: Seat, loss: Loss) -> Result<Duration> {
-    /// Timeout for one write attempt. A server does not reply until it has noticed that the leader is gone.
+    /// Timeout for one write attempt. Needed because a write hangs until the server notices that the leader is gone.
     const ATTEMPT: Duration = Duration::from_millis(250);
     const PAUSE: Duration = Duration::from_millis(1);
     const GIVE_UP: Duration = Duration::from_secs(120);

@@ -208,7 +208,8 @@ fn median_interval(values: &[f64]) -> Option<[f64; 2]> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let count = sorted.len();
-    // Probabilities that exactly `rank` values (as a logarithm), and at most `rank` values, are below the true median.
+    // `at_most` is the probability that at most `rank` values are below the true median. `log_exactly` is the base-2
+    // logarithm of the probability that exactly `rank` values are.
     let (mut log_exactly, mut at_most) = (-(count as f64), 0.0);
     let outer_ranks = (0..count).take_while(|rank| {
         at_most += log_exactly.exp2();
@@ -229,7 +230,7 @@ pub fn spread(values: &[f64]) -> String {
     }
 }
 
-/// Formats a value with fewer decimal places the larger it is, for example 1.23, 12.3 and 123.
+/// Formats a value, using fewer decimal places for larger values: 1.23, 12.3, 123.
 fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -128,8 +128,8 @@ fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
     Ok((Memory::of(pid)?.peak_rss_mib, outcome.latency_us.p99 / 1000.0))
 }
 
-/// Starts three voting servers with a `syncLimit` longer than `seconds`, so a stalled observer never times out. The
-/// leader then disconnects such an observer only to stay within the leader's own memory limit.
+/// Starts three voting servers with a `syncLimit` longer than `seconds`. A stalled observer then never times out, and
+/// is disconnected only if the leader reaches its memory limit.
 fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
     let mut setup = ensemble::setup(bench);
     setup.sync_limit_ticks = seconds;

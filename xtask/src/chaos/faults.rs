@@ -107,7 +107,7 @@ pub(super) struct Figures {
     pub(super) faults: Vec<(String, u32)>,
     /// Recovery time after each group of faults: how long it took until all servers served clients again.
     pub(super) recoveries: Vec<Duration>,
-    /// One message for each time that a zebu server exited unexpectedly or did not recover from the faults. Any entry
+    /// Describes each case in which a zebu server exited unexpectedly or did not recover from the faults. Any entry
     /// fails the run.
     pub(super) wrong: Vec<String>,
     /// Java servers that exited unexpectedly, or did not serve clients again after the faults.
@@ -372,7 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // The ensemble did not recover in time, so force a restart. If a zebu server needs one, the test fails.
+            // The ensemble did not recover in time, so force a restart. Having to restart zebu fails the test.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();
@@ -392,7 +392,7 @@ impl Faults {
                 return Err(error);
             }
         }
-        // All servers have recovered. From now on, a server that exits is a failure even if its disk was full earlier.
+        // All servers have recovered, so an earlier full disk no longer excuses a server's exit.
         self.full.clear();
         self.figures.recoveries.push(begin.elapsed());
         self.log(&format!(

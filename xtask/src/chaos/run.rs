@@ -66,7 +66,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     };
     faults.kill_all()?;
     if passed && !options.keep {
-        // The servers' disks are mounted inside the folder. Dropping `faults` unmounts them, so do that first.
+        // Drop `faults` first to unmount the servers' disks, which are mounted inside the folder.
         drop(faults);
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         return Ok(true);
@@ -95,8 +95,8 @@ struct Findings {
     all_zebu: bool,
 }
 
-/// Installs signal handlers that exit this process. This is PID 1 of its namespace, so it receives only signals for
-/// which it has a handler. When it exits, the kernel kills all other processes in the namespace.
+/// Installs signal handlers that exit this process. As PID 1 of its namespace, the process would otherwise ignore these
+/// signals. When it exits, the kernel kills all other processes in the namespace.
 fn end_at_signals() -> Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot listen to signals")?;
     thread::spawn(move || {

@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(2);
 pub(super) struct Promise {
     /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
     pub(super) accepted: u32,
-    /// The server's `currentEpoch`: the latest epoch whose leader it has finished synchronizing with.
+    /// The server's `currentEpoch`: the latest epoch in which it finished synchronizing with the leader.
     pub(super) current: u32,
     /// The zxid up to which the member claims to have every transaction.
     pub(super) last: i64,
@@ -115,10 +115,10 @@ impl Knowledge {
         })
     }
 
-    /// Checks the epochs and last zxid that a restarted server reports against what it acknowledged earlier.
+    /// Checks that a restarted server's reported epochs and last zxid are consistent with what it acknowledged earlier.
     ///
     /// # Errors
-    /// If the server has lost acknowledged data, or overstates its history, which could win it an election.
+    /// If the server has lost acknowledged data, or overstates its history and so could wrongly win an election.
     fn judge(&self, claim: &Claim) -> Result<Place> {
         let Promise {
             accepted,
@@ -189,7 +189,8 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // A leader adds 1 to the highest accepted epoch. The follower sent 0, so the highest was the leader's.
+            // Infer the leader's previous accepted epoch. The new epoch is the highest accepted epoch plus 1, and the
+            // simulated follower reported 0, so the highest must have been the leader's own.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,

@@ -188,7 +188,7 @@ impl Disk {
         path.starts_with(&self.root)
     }
 
-    /// Returns one of the names of this file or folder, for reports.
+    /// Returns a name under which `inode` is currently listed in a folder, for use in reports.
     pub(super) fn name(&self, inode: Inode) -> &str {
         let mut folders = self.inodes.iter().filter_map(|content| match content {
             Content::Folder { now, .. } => Some(now),

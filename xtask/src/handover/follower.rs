@@ -45,7 +45,8 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Performs the epoch handshake and returns the new epoch. Reports the leader's last zxid, from `vote`, as its own.
+    /// Performs the epoch handshake and returns the new epoch. This follower claims to be up to date by echoing the
+    /// last zxid from the leader's `vote`.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);

@@ -56,8 +56,8 @@ pub(super) struct JavaAlone {
 impl JavaAlone {
     /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// A failure is ignored if some Java release fails in the same way. A refusal to start is the exception. It is
-    /// ignored only if every Java release fails, and at least one of them does so other than by refusing to start.
+    /// Normally, it is enough that some Java release fails in the same way. A refusal to start, however, is ignored
+    /// only if every Java release fails and at least one of those failures is not a refusal.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {

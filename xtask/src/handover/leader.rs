@@ -189,8 +189,8 @@ impl Link {
         self.send(wire::COMMIT, zxid, &[])
     }
 
-    /// Waits for the member to acknowledge `zxid`. After synchronizing, Java ZooKeeper may also acknowledge individual
-    /// transactions from the history.
+    /// Waits for the member to acknowledge `zxid`. Skips acknowledgements of earlier zxids, which Java ZooKeeper may
+    /// send for the transactions that it received during synchronization.
     fn expect_ack(&mut self, zxid: i64) -> Result<()> {
         loop {
             let ack = self.expect(wire::ACK)?;

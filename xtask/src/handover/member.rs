@@ -326,8 +326,8 @@ impl Traced {
         self.process.stop(STOP_WITHIN)?;
         let process = self.process.pid().to_string();
         let read = || fs::read_to_string(&self.output).unwrap_or_default();
-        // `strace` is not a child of this program, so the only way to detect that it has finished is to wait for its
-        // final output line.
+        // Detect that `strace` has finished by polling for its final output line. This program cannot wait for the
+        // process, because `strace` is not its child.
         let deadline = std::time::Instant::now() + STOP_WITHIN;
         loop {
             let text = read();

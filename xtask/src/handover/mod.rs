@@ -112,7 +112,8 @@ struct Plan {
 enum Then {
     /// Try every sequence of this many implementations, running them one after another on the same data directory.
     Every(usize),
-    /// Pick a random pair: zebu then any implementation after a Java crash, or Java then zebu after a zebu crash.
+    /// Pick a random pair. After a Java crash, start zebu and then any implementation. After a zebu crash, start a Java
+    /// release and then zebu.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),

@@ -31,7 +31,7 @@ pub(super) struct Before {
     pub(super) common: i64,
 }
 
-/// The traced server's connection to its simulated leader or follower, and the epochs and zxids exchanged over it.
+/// The information needed to find and interpret the packets that the traced server sent to its simulated peer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leadership {
     /// The connection's remote port.

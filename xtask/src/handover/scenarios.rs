@@ -31,7 +31,7 @@ const SHORT: Stretch = Stretch {
     ..NOTHING
 };
 
-/// A server run that ends with two uncommitted transactions in the server's log. No other member has them.
+/// A server run that leaves two uncommitted transactions in this server's log and in no other member's.
 const ALONE: Stretch = Stretch {
     uncommitted: 2,
     ..SHORT

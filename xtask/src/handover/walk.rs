@@ -1,8 +1,8 @@
 //! Runs a series of servers on one data directory. Each starts on the files left by the previous crash, and then
 //! crashes in turn.
 //!
-//! This finds faults that need several crashes. For example, one server leaves a file, no server removes it, and a
-//! later server mistakes it for its own.
+//! This finds bugs that take several crashes to appear. For example, a stray file from one server is never cleaned up,
+//! and a later server mistakes the file for its own.
 
 use std::fs;
 

@@ -213,7 +213,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
 /// A self-test function. It damages a transaction log, restarts the server and returns the resulting error message.
 type Plant = fn(Life) -> Result<String>;
 
-/// Verifies that the test would notice lost data, by damaging zebu's transaction log and expecting an error.
+/// Verifies that the test would notice lost data: damages zebu's transaction log and expects an error.
 fn planted_faults(context: &Context, seed: u64) -> Tally {
     let setup = &SETUPS[0];
     let faults: [(&str, Plant); 2] = [

@@ -423,7 +423,7 @@ fn first_zxid(name: &str) -> u64 {
     u64::from_str_radix(number, 16).unwrap_or(0)
 }
 
-/// Checks the sessions in a data directory dump. Reports any that is missing, should be gone, or has the wrong timeout.
+/// Checks a data directory dump for sessions that are missing, should be gone, or have the wrong timeout.
 fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
     let found = left.sessions()?;
     for (id, timeout_ms) in &hop.alive {

@@ -124,7 +124,7 @@ fn judge(
         for difference in &found {
             report.push_str(&format!("{driver} {scenario}: {difference}\n"));
         }
-        // A scenario that fails on the Java server counts as failed, because there is nothing to compare with.
+        // If a scenario breaks on the Java server, zebu's output cannot be verified, so the check fails.
         let broken = theirs.is_empty() || theirs.iter().any(|line| line.starts_with("!!"));
         if broken {
             context.announce(&format!("{driver} {scenario}: broken on Java {}", version.number()));

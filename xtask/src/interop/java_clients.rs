@@ -254,8 +254,8 @@ fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Resu
         context.say(&format!("{} {}", simple(job.class), job.choice.join(" ")));
         let folder = tempfile::tempdir().context("no temporary folder")?;
         let results = folder.path().join("results");
-        // The tests run in their own namespaces, where all ports are free and none can be reached from outside. No
-        // server outlives the tests.
+        // Run the tests in their own namespaces, so that all ports are free, no port can be reached from outside, and
+        // no server outlives the tests.
         let mut command = isolation::with_loopback();
         command.args(["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"]);
         command.args(&properties).arg(define("java.io.tmpdir", folder.path()));

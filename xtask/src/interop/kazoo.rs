@@ -36,8 +36,8 @@ const PORTS: u16 = 5;
 const PORTS_APART: u16 = 10;
 /// Time limit for one test, in seconds. The slowest one takes about 30 seconds on the Java server.
 const TEST_SECONDS_MAX: u32 = 120;
-/// Time limit for the suite, which takes 90 seconds with Java on two idle cores. If a server hangs, each test waits for
-/// a minute or more. Tests that have not run in time count as not passed.
+/// Time limit for the suite, which takes 90 seconds with Java on two idle cores. Without a limit, a hung server would
+/// cost a minute or more per test. Tests that have not run in time count as not passed.
 const SUITE_WITHIN: Duration = Duration::from_secs(600);
 /// The realm, server principal and client principal used in kazoo's Kerberos tests.
 const REALM: &str = "KAZOOTEST.ORG";
@@ -239,8 +239,7 @@ fn jobs_of(tests: &BTreeSet<String>) -> Vec<Job> {
 struct Stage {
     /// KDC for the Kerberos tests. This field precedes `dir`, so that the KDC stops before its folder is removed.
     _kdc: Kdc,
-    /// Temporary folder for all files that the pytest runs create. Servers print this path, so a short one is used to
-    /// keep their output brief.
+    /// Temporary folder for all files created by pytest. The path is kept short because it appears in server output.
     dir: tempfile::TempDir,
     /// kazoo's test folder.
     tests: PathBuf,
@@ -367,8 +366,8 @@ impl Stage {
         };
         for entry in entries.flatten() {
             let pid = entry.file_name().to_string_lossy().parse().ok().and_then(Pid::from_raw);
-            // The kernel may have reused the process id. The process is a server of this suite only if its command line
-            // contains the folder.
+            // The kernel may have reused the process id, so check that the process is still one of this suite's
+            // servers: its command line must contain the folder's path.
             let line = fs::read(Path::new("/proc").join(entry.file_name()).join("cmdline")).unwrap_or_default();
             let ours = String::from_utf8_lossy(&line).contains(&folder);
             if let (Some(pid), true) = (pid, ours) {

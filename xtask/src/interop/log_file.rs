@@ -1,4 +1,4 @@
-//! Finds transactions in log files, and damages them while no server is running.
+//! Locates and damages transactions in the log files of a stopped server.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};

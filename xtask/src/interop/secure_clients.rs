@@ -78,7 +78,7 @@ pub fn run(context: &Context) -> Result<Tally> {
         authority.issue(program.name)?;
         stranger.issue(program.name)?;
     }
-    // Clients with an untrusted certificate still trust the server, so any refusal must come from the server.
+    // Make clients with an untrusted certificate trust the server, so that a refusal can only come from the server.
     fs::copy(authority.folder().join("ca.pem"), stranger.folder().join("ca.pem"))?;
     let tls = |what, authority: &Authority<'_>, is_accepted| Round {
         what,

@@ -180,8 +180,8 @@ pub(super) fn on_disk(
     let dumps = loader.dump(context, JavaVersion::Maven39, properties, &directories)?;
     let mut faults = Vec::new();
     let (mut names, mut cleaned) = (Vec::new(), Vec::new());
-    // If the ensemble has a Java member, it may have been the leader, so ignore temporary digest mismatches. A Java
-    // leader sends its tree while writes continue. Even a zebu follower may have saved that inconsistent snapshot.
+    // Ignore temporary digest mismatches if a Java member may have been the leader. A Java leader sends its tree while
+    // writes continue, so even a zebu follower may have saved an inconsistent snapshot.
     let java_may_have_led = ensemble
         .members()
         .iter()

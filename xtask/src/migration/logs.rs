@@ -10,7 +10,7 @@ use zebu_testkit::server::Product;
 struct Tolerated {
     /// Substring of the log line that reports the error.
     line: &'static str,
-    /// Substring that must appear in the following log line, which names the exception.
+    /// Substring that must appear in the line after the error. That line names the exception.
     next: &'static str,
     /// Why the error does not indicate a fault in zebu.
     _reason: &'static str,
@@ -154,7 +154,7 @@ pub(super) fn errors(member: &Member) -> Vec<String> {
 }
 
 fn is_error(line: &str, next: &str, is_java: bool) -> bool {
-    // An `ERROR` line is normally followed by its Java exception, but the server may have been stopped in between.
+    // Accept a missing exception line, because the server may have been stopped right after logging the `ERROR` line.
     let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || next.is_empty());
     line.contains(" ERROR ") && !(is_java && TOLERATED.iter().any(is_known))
 }

@@ -212,8 +212,8 @@ impl Case {
         let mut setup = setup(self.local_sessions);
         let mut places = Place::loopback_free(count)?;
         setup.observers = (VOTERS..self.programs.len()).collect();
-        // Give each member its own IP address in two cases. With `observerMasterPort`, all members listen on the same
-        // port. With Kerberos, a member's principal is named after its address.
+        // Each member needs its own IP address with `observerMasterPort`, because all members listen on that port, and
+        // with Kerberos, because a member's principal is named after its address.
         if self.masters || self.protection.sasl == Sasl::Kerberos {
             for (place, last) in places.iter_mut().zip(1..) {
                 place.address = Ipv4Addr::new(127, 0, 0, last);
@@ -261,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Do not kill the leader if this test erases the followers' data. The point is to send snapshots between
-            // zebu and Java. After a failover, the new leader and the other follower would run the same implementation.
+            // Do not kill the leader if this test erases the followers' data. Such a test is meant to send snapshots
+            // between zebu and Java, but a new leader would run the same implementation as the remaining follower.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -59,7 +59,7 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
         // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
-        // Java followers forward the request unchecked, so skip it on Java members. Zebu followers do not forward it.
+        // With such a leader, send the request only to zebu members: unlike Java followers, they do not forward it.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;
@@ -85,8 +85,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     Ok(())
 }
 
-/// Returns requests for testing that zebu protects a mixed ensemble: zebu never forwards them to its leader. Depending
-/// on the Java release, they would freeze a Java leader or permanently bring down all Java servers.
+/// Returns requests that, depending on the release, would freeze a Java leader or permanently bring down all Java
+/// servers. Zebu must protect a mixed ensemble by never forwarding them.
 fn fatal_requests() -> Vec<(i32, Vec<u8>)> {
     let string = |text: &str| {
         let len = u32::try_from(text.len()).unwrap_or(u32::MAX);

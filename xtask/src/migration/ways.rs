@@ -100,8 +100,8 @@ struct Course<'a> {
 
 impl Course<'_> {
     fn run(&mut self) -> Result<()> {
-        // Make the learner the leader first, because only a leader's log can contain a transaction that no other member
-        // has.
+        // The member under test starts out as the leader, because only a leader can log a transaction that no other
+        // member has.
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)?;
         self.write(&[0, 1, 2])?;
         self.learn_after(Way::Trunc, &[], Self::lead_alone)?;

@@ -26,7 +26,7 @@ fn server_modules_have_no_import_cycles() {
         }
     }
     assert!(imports["server"].contains("shared"), "the imports were not found");
-    // Repeatedly remove modules that import nothing or that nothing imports. Any that remain indicate a cycle.
+    // Repeatedly remove modules that have no imports or no importers. If any modules remain, there is a cycle.
     while let Some((outside, _)) = imports.iter().find(|(module, used)| {
         !used.iter().any(|other| imports.contains_key(other)) || !imports.values().any(|used| used.contains(*module))
     }) {

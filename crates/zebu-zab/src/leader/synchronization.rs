@@ -33,9 +33,9 @@ impl Leader {
         self.catch_up(id, next, sent, now, out);
     }
 
-    /// Lets this leader read the on-disk log for learners that need transactions no longer held in memory. Otherwise,
-    /// those learners receive the whole tree. The driver must call [`Leader::next_log_read`] after every other method
-    /// call.
+    /// Lets this leader read the on-disk log for learners that need transactions no longer held in memory. Without log
+    /// reads, those learners receive the whole tree. The driver must call [`Leader::next_log_read`] after each call to
+    /// any other method.
     pub(crate) const fn read_log(&mut self) {
         self.reads_log = true;
     }

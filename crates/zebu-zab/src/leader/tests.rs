@@ -268,8 +268,8 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
 }
 
 /// A follower restarts with uncommitted proposals in its log, and must discard them. TRUNC cuts the log back to the
-/// last committed transaction, so that transaction must be in the follower's log. The leader can be sure of this only
-/// if it sent the transaction as a proposal. Otherwise the leader sends a snapshot.
+/// last committed transaction, which works only if the follower has logged that transaction. The leader can be sure of
+/// this only if it sent the transaction as a proposal. Otherwise the leader sends a snapshot.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -344,7 +344,7 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     );
 }
 
-/// If each sync had its own ping round, clients that only send syncs could overload all learners.
+/// If each sync had its own ping round, clients could overload all learners just by sending syncs.
 #[test]
 fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     let mut bench = Bench::leading();
@@ -427,7 +427,7 @@ fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     );
     bench.current();
     bench.hear(THREE, &ack(zxid(2, 0)));
-    // Server 2 reconnects and is sent a snapshot. It loses the transaction that no other server has.
+    // Server 2 reconnects and is sent a snapshot, which discards the transaction that only server 2 had.
     let again = LearnerId(21);
     bench.connect(again, &follower(2, 2));
     let effects = bench.hear(again, &promise(zxid(1, 5), None));

@@ -165,7 +165,7 @@ fn each_epoch_of_a_history_is_saved_between_the_transactions_before_it_and_its_o
     assert_eq!(follower.saved(), vec![ack(zxid(9, 0))]);
 }
 
-/// Found by the simulator: after a crash, the log contained a later epoch than the epoch files did.
+/// Found by the simulator: after a crash, the log held a transaction from an epoch not yet saved in the epoch files.
 #[test]
 fn an_epoch_is_saved_before_its_first_transaction_is_logged() {
     let mut follower = Follower::new();
@@ -363,7 +363,8 @@ fn an_observer_does_not_activate_an_uncommitted_change() {
     assert!(!served.iter().any(is_in_force), "{served:?}");
 }
 
-/// Java ZooKeeper treats the configuration as committed while it is still only proposed.
+/// The configuration sent with `NEWLEADER` may still be uncommitted, in which case the follower must wait for the
+/// commit. Java ZooKeeper activates the configuration immediately.
 #[test]
 fn the_leaders_configuration_is_not_in_force_while_its_proposal_is_in_flight() {
     let mut follower = Follower::new();

@@ -51,12 +51,12 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Handles a configuration change that another server has reported. The change may not be committed yet. A server
-    /// that is looking for a leader needs to know the new voters, so that it can follow a leader that they elect.
+    /// Handles a possibly uncommitted configuration change that another server has reported. During an election, this
+    /// server needs to know the new configuration's voters in order to follow a leader elected by them.
     ///
-    /// Java ZooKeeper servers do not exchange uncommitted changes. If only the new voters can form a quorum, a Java
-    /// ensemble can therefore end up without a leader. The new voters elect one, but servers that are unaware of the
-    /// change ignore it.
+    /// Java ZooKeeper servers do not exchange uncommitted changes, so a Java ensemble can get stuck when only the new
+    /// voters can form a quorum. Those voters elect a leader, but servers that are unaware of the change ignore that
+    /// leader.
     pub fn change_heard(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
         if is_looking && self.config.members.hear(config) {
@@ -66,8 +66,8 @@ impl Peer {
         }
     }
 
-    /// Reports a newer committed configuration from another server. A server that is looking for a leader restarts the
-    /// election with that configuration.
+    /// Handles a newer committed configuration that another server has reported. If this server is looking for a
+    /// leader, it adopts the configuration, and restarts the election if the server list has changed.
     ///
     /// Source: `FastLeaderElection.WorkerReceiver`.
     pub fn config_heard(&mut self, config: Arc<QuorumConfig>, now: Millis, out: &mut Effects) {

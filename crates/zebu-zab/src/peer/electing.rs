@@ -44,8 +44,8 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server lets other candidates win an election if their data is as recent as its own. This is
-    /// useful, for example, when its disk is nearly full. Takes effect in the next election.
+    /// Sets whether this server yields to candidates whose data is as recent as its own. Yielding is useful when, for
+    /// example, the disk is nearly full. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
     }

@@ -165,8 +165,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// This server's log ends with a configuration change. A new leader has it truncate the log, which removes the change.
-/// The leader then fails while this server is logging later transactions. The removed change must not come back.
+/// This server's log ends with a configuration change. A new leader sends TRUNC, which removes the change. The leader
+/// then fails while this server is logging later transactions. The removed change must not come back.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -239,9 +239,9 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// This server saved epoch 9, but the leader of that epoch failed before a quorum had saved it. The next leader
-/// therefore reports epoch 8 in its votes until a quorum has joined. This server must join despite the lower epoch,
-/// because the leader may need it for that quorum.
+/// This server saved epoch 9, but that epoch's leader failed before a quorum had done so. The next leader therefore
+/// reports epoch 8 in its votes until a quorum has joined. This server must join despite the lower epoch, because the
+/// leader may be unable to reach a quorum otherwise.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     let own = OwnHistory {
@@ -257,11 +257,11 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
 }
 
 /// A server that avoids leadership, for example because its disk is nearly full, normally does not vote for itself.
-/// However, it must send such a vote to a leader that has rejected it.
+/// However, if a leader has rejected the server, the server must send that leader such a vote.
 ///
 /// Here the leader of epoch 8 rejects server 1, the only server that has accepted epoch 9. The leader should step down
-/// to allow a new election. First it needs to know that server 1 has no data from a later epoch, and only the vote
-/// shows that.
+/// to allow a new election, but must first be sure that server 1 has no data from a later epoch. Only server 1's vote
+/// for itself carries that information.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {

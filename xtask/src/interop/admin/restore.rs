@@ -160,7 +160,7 @@ fn all(session: &mut Session, ops: &[Op]) -> Result<()> {
     Ok(())
 }
 
-/// Compares the leader's tree with the one in the snapshot, and all members with each other.
+/// Checks that the leader's tree matches the snapshot, and that all members have the same tree.
 fn differences(wanted: &Tree, clients: &[SocketAddr]) -> Result<Vec<String>> {
     let found = tree::read(clients[LEADER])?;
     // Compare only the fields that a restore preserves. A restore assigns new timestamps and zxids, and may increase

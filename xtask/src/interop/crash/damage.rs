@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Picks a log file to damage: the largest one, excluding the oldest and the two newest. Smaller files may hold hardly
-/// any transactions, because servers are often killed just after starting. The newest may hold none.
+/// Picks the largest log file to damage, excluding the oldest and the two newest. Servers are often killed just after
+/// starting, so a smaller file may hold very few transactions, and the newest file may hold none.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());
@@ -247,7 +247,7 @@ fn content(path: &Path) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Flips one bit in the first nonzero byte past the first third of the file's content.
+/// Flips one bit in the first nonzero byte that lies at least a third of the way into the file's content.
 fn flip(path: &Path) -> Result<String> {
     let bytes = content(path)?;
     let at = (bytes.len() / 3..bytes.len()).find(|at| bytes[*at] != 0);

@@ -51,7 +51,7 @@ struct Fault {
     faults: &'static str,
     /// Maximum file size in bytes; 0 for no limit.
     file_bytes: u32,
-    /// Acceptable exit codes. There are several if timing determines which file is affected.
+    /// Acceptable exit codes. A fault has several if, depending on timing, it can hit different files.
     codes: &'static [i32],
     /// Strings that the error message must contain: where the error occurred, its cause, and how to fix it.
     words: &'static [&'static str],

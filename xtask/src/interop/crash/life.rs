@@ -438,8 +438,8 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Returns the location of an acknowledged write in the middle of the newest log file, for a test to damage. Kills
-    /// the server under load as often as needed to get such a record. The first and last records are unsuitable: a
+    /// Returns the location of an acknowledged write in the middle of the newest log file, for a test to damage.
+    /// Repeatedly kills the server under load until such a record exists. The first and last records are unsuitable: a
     /// damaged first record makes the file look empty, and a damaged last record looks like a torn write.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {

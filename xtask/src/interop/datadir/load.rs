@@ -38,8 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) enum Lists {
     /// A new ACL each time.
     New,
-    /// Use only an ACL that other nodes already have. A Java snapshot stores the ACL table first, then the nodes. If a
-    /// client adds a new ACL between these two steps, no Java server can load the snapshot.
+    /// Reuse an ACL that other nodes already have, to avoid a race in Java ZooKeeper. Java writes a snapshot's ACL
+    /// table before its nodes. If a client adds a new ACL in between, no Java server can load the snapshot.
     Known,
 }
 

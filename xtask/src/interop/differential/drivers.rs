@@ -65,8 +65,8 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Driver>> {
     ])
 }
 
-/// Builds the Java client program for one version of the client library. All versions use the same source files. The
-/// source looks up watcher types by name at run time, because some versions lack some types.
+/// Builds the Java client program for one version of the client library. So that the same source compiles against every
+/// version, the program looks up watcher types by name at run time: not every version has them all.
 fn java(context: &Context, source: &Path, built: &Path, version: JavaVersion) -> Result<Driver> {
     let name = format!("java-{}", version.number());
     let classes = built.join(&name);

@@ -146,8 +146,8 @@ impl Prometheus {
             .collect())
     }
 
-    /// Calls `ask` repeatedly until Prometheus gives the expected result. Until then, `ask` returns a description of
-    /// the current state, which is included in the error if the wait times out.
+    /// Polls `ask` until Prometheus gives the expected result. Each unsuccessful call returns a description of the
+    /// current state. If the wait times out, the error includes the last description.
     fn wait(&self, failure: &str, ask: impl Fn(&Self) -> Result<Result<(), String>>) -> Result<()> {
         let deadline = Instant::now() + WITHIN;
         loop {

@@ -106,8 +106,8 @@ fn java_scripts(context: &Context, home: &Path) -> Result<PathBuf> {
     Ok(bin)
 }
 
-/// Runs every script invocation. Returns the output and exit codes, with ports, process ids and directories replaced
-/// with placeholders.
+/// Runs every script invocation, and returns the output and exit codes. Ports, process ids and directories in the
+/// output are replaced with placeholders.
 fn transcript(scripts: &Path) -> Result<Vec<String>> {
     let dir = tempfile::tempdir().context("no temporary folder")?;
     let port = ports::free_port()?;
@@ -150,7 +150,7 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
         };
         // Java 3.8 prints no zxid.
         let out = out.replace(" zxid: -1\n", "\n");
-        // Ignore events that Java's zkCli prints unreliably, because it may exit before its event thread runs.
+        // Java's zkCli may exit before its event thread has printed these events, so ignore them.
         let mut out = out.replace(&event("Closed"), "");
         if words_as_written.ends_with("nosuch") {
             out = out.replace(&event("SyncConnected"), "");

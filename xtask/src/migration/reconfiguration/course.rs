@@ -30,11 +30,11 @@ const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const CHANGES_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit for all members to store and serve the new server list once a reconfiguration has been acknowledged.
 const AGREED_WITHIN: Duration = Duration::from_secs(60);
-/// How long to wait for a change to take effect if the reply was lost, before resending the request.
+/// After a lost reply, how long to wait for the change to take effect before resending the request.
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
-/// Errors that a removed server logs if it is restarted, first zebu's and then Java's. Crash tests tolerate them.
+/// The errors that zebu and Java, respectively, log when a removed server is restarted. Crash tests tolerate them.
 const REFUSALS: [&str; 2] = [
     "it has left the ensemble or has not joined it yet",
     "not in the peer list",
@@ -360,7 +360,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's index. The current members are numbered first, then the departing servers in `leavers`.
+    /// Returns the leader's index in a list made up of the current members followed by `leavers`.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)

@@ -84,8 +84,8 @@ fn a_change_and_later_proposals_need_quorums_of_both_configurations() {
     assert!(!bench.leader.members().is_changing());
 }
 
-/// Java followers miss a configuration change that is committed while they are being synchronized, unless it is their
-/// first pending proposal.
+/// The leader holds back the commit of a configuration change until the follower is synchronized. A Java follower would
+/// miss a change committed during synchronization, unless the change was its first pending proposal.
 #[test]
 fn a_follower_receives_a_change_committed_during_its_synchronization() {
     let mut bench = dynamic(None).lead();
@@ -277,9 +277,9 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
     );
 }
 
-/// A new leader commits an unfinished configuration change along with its history, once a quorum in each configuration
-/// has that history. The new epoch also needs both quorums. Java ZooKeeper requires a quorum only in the old
-/// configuration, so a second leader elected under the new one could start the same epoch.
+/// A new leader commits an unfinished configuration change along with the rest of the history, once a quorum in each
+/// configuration has that history. Both quorums must also accept the new epoch. Java ZooKeeper requires a quorum only
+/// in the old configuration, so a second leader, elected under the new configuration, could start the same epoch.
 #[test]
 fn an_unfinished_change_is_committed_by_quorums_of_both_configurations() {
     let mut bench = dynamic(Some(config(&[1, 4, 5], LAST)));
@@ -377,9 +377,9 @@ fn a_server_that_joins_with_the_change_it_finishes_leads() {
     );
 }
 
-/// Server 4 is a voter only in the proposed configuration, and has a longer history than the leader. Its extra
-/// transactions can no longer be committed, so the leader just refuses it. The leader resigns only if it cannot reach a
-/// quorum without server 4.
+/// Server 4 is a voter only in the proposed configuration, and has a longer history than the leader. The extra
+/// transactions can no longer be committed, so the leader simply refuses server 4. The leader resigns only if it cannot
+/// reach a quorum without that server.
 #[test]
 fn a_longer_history_of_a_voter_of_an_uncommitted_change_counts_only_if_needed() {
     for (voters, is_needed) in [(&[1, 2, 4][..], false), (&[1, 4], true)] {
