@@ -54,8 +54,8 @@ impl ClientPorts {
     }
 
     /// Runs `load`, closing all new connections in the meantime so that clients try another server instead of waiting.
-    /// A standalone server still answers four-letter words. Otherwise, a failed health check might restart the server,
-    /// and loading would start over.
+    /// A standalone server still answers four-letter words, because a failed health check could get the server
+    /// restarted before it finishes loading.
     ///
     /// Source: `ZooKeeperServerMain.runFromConfig`; a member of an ensemble opens the port later (`QuorumPeer.start`).
     pub(crate) fn turn_away_during<T>(&self, config: &Config, load: impl FnOnce() -> T) -> T {
@@ -87,7 +87,8 @@ impl ClientPorts {
             let thread = thread::Builder::new()
                 .name("zebu-loading".into())
                 .spawn_scoped(scope, turn_away);
-            // If the thread cannot be started, clients have to wait until the data is loaded.
+            // Failing to spawn the helper thread is not fatal. New clients then wait until the data is loaded instead
+            // of being turned away.
             let thread = thread.ok().map(|thread| thread.thread().clone());
             // This guard stops the helper thread even if `load` panics. Without it, `thread::scope` would wait forever
             // for that thread to finish.

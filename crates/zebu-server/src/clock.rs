@@ -28,7 +28,7 @@ impl Clock {
     }
 }
 
-/// Sleeps for `duration`. A zero duration returns immediately; passing it to Tokio's timer would wait until the next
+/// Sleeps for `duration`. Returns immediately if the duration is zero, whereas Tokio's timer would wait until the next
 /// millisecond.
 pub(crate) async fn pause(duration: Duration) {
     if !duration.is_zero() {

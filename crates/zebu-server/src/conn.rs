@@ -38,8 +38,8 @@ pub(crate) struct Conn {
     pub(crate) wake: Notify,
     /// Number of requests in flight.
     pub(crate) in_flight: AtomicUsize,
-    /// Whether the connection's task is waiting, either for all of its own requests to finish (`in_flight` reaches
-    /// zero) or for other connections to bring the server back under a server-wide limit.
+    /// Whether the connection's task is paused. It waits until all of its own requests have finished (`in_flight`
+    /// reaches zero), or until the total load drops back below a server-wide limit.
     pub(crate) is_paused: AtomicBool,
     /// Whether the connection is paused, either until the client has drained more of its pending replies, or to let
     /// other connections run.
@@ -178,8 +178,8 @@ impl Conn {
         self.wake.notify_one();
     }
 
-    /// Returns the pending request to close this connection, if any. The request is to close either immediately or
-    /// after sending the queued output.
+    /// Returns how this connection should be closed: immediately, or after the queued output has been sent. Returns
+    /// `None` if no close has been requested.
     pub(crate) fn closing(&self) -> Option<Close> {
         match self.close.load(Ordering::Acquire) {
             OPEN => None,

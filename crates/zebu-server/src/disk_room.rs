@@ -14,8 +14,8 @@ use crate::config::Config;
 /// Placeholder for a directory's free space until the first successful measurement.
 const NOT_MEASURED: u64 = u64::MAX;
 
-/// Upper bound on the disk space that the server keeps free by default, in bytes. This much is a sufficient safety
-/// margin, because even a fast disk takes a few seconds to fill it.
+/// Upper bound on the disk space that the server keeps free by default, in bytes. A larger reserve is unnecessary,
+/// because even a fast disk needs a few seconds to write this much.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 /// Interval between measurements while there is plenty of free space.
 const RELAXED: Duration = Duration::from_secs(1);
@@ -119,7 +119,7 @@ impl DiskRoom {
         Some(place.free().saturating_sub(place.reserve()))
     }
 
-    /// Returns whether free space is measured. It is not if `diskReserveInKb` is 0.
+    /// Returns whether free space is being measured. Setting `diskReserveInKb` to 0 turns measuring off.
     pub(crate) const fn is_measured(&self) -> bool {
         !self.places.is_empty()
     }
@@ -184,8 +184,8 @@ impl Place {
     }
 }
 
-/// Returns the reserve for a disk of `total_bytes`, in bytes (`diskReserveInKb`). The server refuses writes while free
-/// space is below the reserve.
+/// Returns how many bytes to keep free on a disk of size `total_bytes` (`diskReserveInKb`). The server refuses writes
+/// while free space is below this reserve.
 #[must_use]
 pub fn disk_reserve_bytes(config: &Config, total_bytes: u64) -> u64 {
     config
@@ -300,9 +300,9 @@ mod tests {
         let set_low = |is_low| {
             server.shared.disk_room.is_low.store(is_low, Ordering::Relaxed);
             let (done, is_done) = sync_channel(1);
-            // The node thread checks for low disk space only at the end of each batch of events. Send it two events,
-            // one after the other. Once it handles the second event, it has finished the first batch and seen the
-            // change.
+            // Wait until the node thread has seen the new value of `is_low`. The thread checks it only at the end of
+            // each batch of events, so send two events, one after the other. By the time the second is handled, the
+            // first batch has ended.
             for _ in 0..2 {
                 let done = done.clone();
                 server

@@ -18,8 +18,8 @@ use crate::links::events::PeerEvent;
 const CLIENT_WORK_MAX: usize = 2048;
 /// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
-/// Converts bytes into an equivalent number of requests, for the limit `CLIENT_WORK_MAX`. Large requests take longer to
-/// handle, so a 640-byte request counts as ten.
+/// Number of bytes that count as one request toward `CLIENT_WORK_MAX`, since large requests take longer to handle. For
+/// example, a 640-byte request counts as ten requests.
 const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
@@ -71,8 +71,8 @@ impl NodeEvent {
     }
 }
 
-/// Lets another thread handle an event in place of the node thread while the node thread is asleep. This saves thread
-/// switches: a single write in an ensemble involves a dozen of them, and they account for much of its latency.
+/// Lets another thread handle an event while the node thread is asleep, instead of waking it. This saves context
+/// switches: a single write in an ensemble involves a dozen, and they account for much of the write's latency.
 pub(crate) trait Shortcut: Send + Sync {
     /// Handles the event as the node thread would. If the event cannot be handled on the calling thread, returns it so
     /// that it can be queued.

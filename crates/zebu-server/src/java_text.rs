@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use zebu_proto::WallMillis;
 
-/// The ZooKeeper release that this server is compatible with, in a form that clients can parse, followed by zebu's own
-/// version.
+/// The version string that the server reports. It starts with the compatible ZooKeeper release, so that clients can
+/// parse it, and ends with zebu's own version.
 const VERSION: &str = concat!("3.9.5-zebu-", env!("CARGO_PKG_VERSION"));
 /// The build date, in seconds since 1970-01-01. The build script takes it from `SOURCE_DATE_EPOCH`, the date of the
 /// current commit, or the current time, in that order of preference.

@@ -137,9 +137,8 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the member list that was in `zoo.cfg` when the server saved membership version `version`. A copy of that
-/// list is stored in the file `kept`, under the key `replaced`. Returns `None` if the file is unreadable or belongs to
-/// another version.
+/// Returns the member list that was in `zoo.cfg` when the server saved this `version` of the membership. Reads it from
+/// the `replaced` entry of the file at `kept`. Returns `None` if the file is unreadable or holds another version.
 ///
 /// The caller compares the result with the current `zoo.cfg` to detect a manual edit. For example, an operator changes
 /// the list from A to B and restarts one server. The other servers still use A, so the restarted server receives A from

@@ -30,9 +30,9 @@ pub struct Explanation {
     pub notices: Vec<Notice>,
     /// One sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
     pub defaults_of_java: Vec<String>,
-    /// The errors that would prevent a server from starting. Every invalid value gets its own error. Other problems,
-    /// such as missing or contradictory settings, are only looked for if all values are valid, and only the first such
-    /// problem is reported.
+    /// The errors that would prevent a server from starting. Every invalid value gets its own error. If all values are
+    /// valid, the list holds at most one error: the first other problem found, such as a missing or contradictory
+    /// setting.
     pub errors: Vec<ConfigError>,
     /// The configuration, if there are no errors.
     pub config: Option<Config>,

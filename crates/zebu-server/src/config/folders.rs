@@ -102,9 +102,9 @@ fn loses_backslashes(written: &str) -> bool {
 }
 
 /// Looks for existing data in the directory that a Java server would have used instead of `path`, and returns that
-/// directory if it finds any. `on_java` is the directory name decoded as ISO 8859-1, as Java does. Also tries the name
-/// with question marks in place of non-ASCII characters. Java makes this substitution if the locale does not support
-/// them, which is common in containers.
+/// directory if it holds any. Two names are tried. The first is `on_java`, the name as Java decodes it (ISO 8859-1).
+/// The second has `?` in place of each non-ASCII character. Java uses that form if the locale cannot encode such
+/// characters, which is common in containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];
@@ -117,10 +117,11 @@ fn has(directory: &Path, name: &str) -> bool {
     directory.join(name).exists()
 }
 
-/// If the data and log directories are two paths to the same directory, uses one path for both. Otherwise, the server
-/// would treat them as separate and find unexpected files in each.
+/// Gives the data and log directories the same path if their configured paths lead to the same directory. With two
+/// different paths, the server would treat them as separate directories and find unexpected files in each.
 pub(super) fn unite(config: &mut Config) {
-    // Usually `dataLogDir` is not set. Resolving the paths would then spend dozens of system calls for nothing.
+    // The paths are usually identical, because `dataLogDir` is not set. Resolving them would waste dozens of system
+    // calls.
     if config.data_dir.as_os_str() == config.data_log_dir.as_os_str() {
         return;
     }

@@ -140,8 +140,8 @@ impl Draft {
             };
             let listen = line.listen(client)?;
             match self.config.client.filter(|configured| contradict(*configured, listen)) {
-                // A membership change gave this server a new client port, but the server could not write to `zoo.cfg`,
-                // which still contains the old one.
+                // A membership change gave this server a new client port. `zoo.cfg` still contains the old port,
+                // because the server could not write to the file.
                 Some(configured) if self.kept_list.is_some() => self.report_moved_port(settings, configured, listen),
                 Some(configured) => return Err(line.refuse(configured, "clientPort")),
                 None => {}
@@ -209,9 +209,9 @@ impl Draft {
             if config.client.is_some() || config.secure_client.is_some() {
                 return Ok(());
             }
-            // This server has no client port. If the member list contains client ports, the cause may be a missing or
-            // wrong `myid` file. Check that first with `own_id`, because its error is more helpful than "missing
-            // `clientPort`".
+            // This server has no client port. If the member list specifies client ports, a missing or wrong `myid` file
+            // may have kept the server from finding its own. Call `own_id` first, because its error is more helpful
+            // than "missing `clientPort`".
             let mut members = config.ensemble.membership.members.values();
             if members.any(|member| member.client.is_some()) {
                 self.own_id()?;
@@ -280,8 +280,8 @@ impl Draft {
 
     /// Returns the error for an ensemble member whose data directory has no `myid` file.
     fn missing_my_id(&self) -> ConfigError {
-        // A mistake in `dataDir`, such as a trailing comment, probably explains why `myid` was not found. If there is
-        // such a mistake, report it instead.
+        // If the `dataDir` value looks like a mistake (for example, it ends with a comment), the server probably looked
+        // for `myid` in the wrong directory. Report the suspicious value rather than the missing file.
         let strange = self.notices.iter().find_map(|notice| match &notice.kind {
             NoticeKind::StrangeDirectory {
                 key: key @ "dataDir",
@@ -298,7 +298,7 @@ impl Draft {
         strange.unwrap_or_else(|| ConfigError::Missing {
             path: self.config.data_dir.clone(),
             key: "myid",
-            // Container engines create a directory when asked to mount a file that does not exist.
+            // `myid` may be a directory: container engines create one when asked to mount a file that does not exist.
             why: match self.config.data_dir.join("myid").is_dir() {
                 true => "it is a directory, but must be a file with the number N of this server's line server.N",
                 false => "create this file with the number N of this server's line server.N",

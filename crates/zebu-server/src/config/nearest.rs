@@ -1,6 +1,6 @@
 //! Finds the known name that is most similar to an unknown, probably misspelled name.
 
-/// Maximum length of a name to compare. Longer names would take too long, because the comparison takes quadratic time.
+/// Maximum length of a name to compare, in characters. The limit is needed because the comparison takes quadratic time.
 /// No known key has more than 60 characters.
 const NAME_CHARS_MAX: usize = 80;
 

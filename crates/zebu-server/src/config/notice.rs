@@ -129,8 +129,8 @@ pub enum NoticeKind {
         /// The key in `zoo.cfg`.
         key: &'static str,
     },
-    /// The key is set in `zoo.cfg`, but Java ZooKeeper reads it only from the system property with the same name. In
-    /// zebu, the line takes effect unless the property is set.
+    /// The key is set in `zoo.cfg`, but Java ZooKeeper reads it only from the system property with the same name. zebu
+    /// uses the value from `zoo.cfg` unless the property is set.
     PropertyOnly {
         /// The key.
         key: String,
@@ -218,8 +218,8 @@ pub enum NoticeKind {
     /// The data directory contains a saved member list. The server put it there after a membership change, because the
     /// directory containing `zoo.cfg` was not writable.
     KeptList {
-        /// Whether the server uses the member list from the data directory. It does not if an operator has since edited
-        /// the member list in `zoo.cfg`.
+        /// Whether the server uses the member list saved in the data directory. This is `false` if an operator has
+        /// since edited the member list in `zoo.cfg`.
         is_in_force: bool,
     },
     /// A membership change moved this server's client port. The server could not update `zoo.cfg`, which still contains

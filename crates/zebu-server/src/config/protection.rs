@@ -186,7 +186,8 @@ impl Draft {
         let (Some(plain), Some(secure)) = (self.config.client, self.config.secure_client) else {
             return Ok(());
         };
-        // `0.0.0.0` accepts IPv4 only. `::` and a port without an address accept both IPv4 and IPv6.
+        // A listener on `0.0.0.0` accepts only IPv4. A listener on `::`, or with no configured address, accepts both
+        // IPv4 and IPv6.
         let includes = |any: Listen, other: Listen| {
             any.host.is_none_or(|host| {
                 host.is_unspecified() && (host.is_ipv6() || other.host.is_none_or(|other| other.is_ipv4()))

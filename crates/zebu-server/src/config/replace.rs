@@ -59,8 +59,8 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
 fn take_access(file: &File, model: &Metadata) {
     let (owner, group) = (model.uid(), model.gid());
     let has_group = fchown(file, Some(owner), Some(group))
-        // Only root may change a file's owner. If that fails, try to change just the group. This works if the server's
-        // user belongs to the group.
+        // Only root may change a file's owner, so fall back to changing just the group. This works if the server's user
+        // belongs to the group.
         .or_else(|_| fchown(file, None, Some(group)))
         .is_ok();
     let mode = match has_group {

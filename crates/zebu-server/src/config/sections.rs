@@ -121,7 +121,7 @@ impl LargeRequests {
 pub struct RequestThrottle {
     /// Maximum number of requests in flight; further requests wait (`request_throttle_max_requests`).
     pub max_requests: Option<NonZeroU32>,
-    /// How long a throttled request waits, at most, before the server checks the limits again. In milliseconds
+    /// Maximum time that a throttled request waits before the server checks the limits again, in milliseconds
     /// (`request_throttle_stall_time`).
     pub stall_time_ms: u32,
     /// Whether a waiting request is dropped, and its connection closed, when the request becomes stale
@@ -146,8 +146,9 @@ impl Default for RequestThrottle {
     }
 }
 
-/// Limits for new connections, like Java's `BlueThrottle`. A connection is refused if a token bucket does not contain
-/// enough tokens. It may also be refused at random, with a probability that depends on the number of tokens.
+/// Rate limit for new connections, like Java's `BlueThrottle`. Each connection takes tokens from a bucket, and is
+/// refused if too few are left. Connections may also be refused at random, with a probability that rises while the
+/// bucket is empty.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConnectionThrottle {
     /// Maximum number of tokens in the token bucket (`connection_throttle_tokens`); `None` if connections are not
@@ -239,9 +240,8 @@ pub struct Storage {
     /// Whether the transaction that closes a session also lists the nodes to delete (`closeSessionTxn.enabled`).
     pub close_session_txn: bool,
     /// Whether a `create2` operation inside a multi request may be logged with its own transaction type
-    /// (`multi.create2Txns`, a zebu-only setting). Java ZooKeeper can read such transactions only from releases 3.7.2
-    /// and 3.8.2 onward. If this is enabled, all members, and any server that reads the data later, must run zebu or a
-    /// Java release that can read them.
+    /// (`multi.create2Txns`, a zebu-only setting). Java ZooKeeper gained support for these transactions in 3.7.2 and
+    /// 3.8.2. Enable the setting only if no older Java release is in the ensemble or will read the data later.
     pub create2_txns_in_multi: bool,
     /// Whether missing data directories are created (`datadir.autocreate`).
     pub datadir_autocreate: bool,
@@ -454,9 +454,9 @@ impl fmt::Debug for SuperDigest {
 pub struct Ensemble {
     /// Ensemble members, with their groups and weights (`server.N`, `group.N`, `weight.N`).
     pub membership: QuorumConfig,
-    /// The member list as written in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. The
-    /// current list, `membership`, differs from it if there was a membership change and this server could not save the
-    /// new list next to `zoo.cfg`.
+    /// The member list as written in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. This
+    /// differs from the current list (`membership`) after a membership change that the server could not save next to
+    /// `zoo.cfg`.
     pub listed: QuorumConfig,
     /// A proposed membership change that was not known to be committed when the server stopped. It is read from the
     /// file whose name ends with `.dynamic.next`.

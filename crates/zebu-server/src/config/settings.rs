@@ -255,8 +255,8 @@ impl Collector<'_> {
         };
         let (row, key) = match (table::by_property(name), table::by_key(name)) {
             (Some((Found::Exact(row), key)), _) => (row, key),
-            // Java ignores `-D zookeeper.clientPort`, because it reads `clientPort` only from `zoo.cfg`. zebu accepts
-            // this property on its command line.
+            // On its own command line, zebu also accepts property names that Java ignores. An example is
+            // `-D zookeeper.clientPort`: Java reads `clientPort` only from `zoo.cfg`.
             (Some((Found::OtherForm(row), key)), _)
                 if source == Source::Argument || row.property == PropertyName::Bare =>
             {
@@ -355,9 +355,9 @@ impl Key {
         matches!(self.property, PropertyName::Stronger(name) if name == property)
     }
 
-    /// Returns the priority of the name `property`. Some keys can be set under two names, with and without the
-    /// `zookeeper.` prefix. If both are set, a name that Java ZooKeeper reads wins over a name that Java ignores. For a
-    /// line in `zoo.cfg`, the caller passes `zookeeper.<key>` as the name.
+    /// Returns the priority of a value that is set under the name `property`. Some keys have two names, with and
+    /// without the `zookeeper.` prefix. If both are set, a name that Java ZooKeeper reads wins over a name that Java
+    /// ignores. For a line in `zoo.cfg`, the caller passes `zookeeper.<key>` as the name.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {

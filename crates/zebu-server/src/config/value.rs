@@ -13,9 +13,8 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// An on/off option that only one specific value turns on. For example, `skipACL=yes` turns that option on, while
-    /// any other value, even `true`, turns it off. The `word` field holds the "on" value. The `otherwise` field holds
-    /// the usual "off" value, such as `no`.
+    /// A switch that is turned on by one specific value, `word`. For example, `skipACL` is on if its value is `yes`,
+    /// and off for any other value, even `true`. The `otherwise` field holds the usual "off" value, such as `no`.
     Word {
         word: &'static str,
         otherwise: &'static str,

@@ -17,8 +17,8 @@ use crate::shared::Shared;
 /// be treated as a local user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/// The sender of a console request. For ACL checks, it has the same identities as a ZooKeeper client with the same IP
-/// address and password.
+/// The sender of a console request. ACL checks treat the sender like a ZooKeeper client with the same IP address and
+/// password.
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,
@@ -26,8 +26,8 @@ pub(super) struct Caller {
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,
-    /// Whether the server would refuse this caller if it connected as a normal ZooKeeper client. This is the case if
-    /// the caller cannot reach any client port, or lacks the required authentication.
+    /// Whether this caller would be unable to connect as a normal ZooKeeper client, because it cannot reach any client
+    /// port or lacks the required authentication.
     is_locked_out: bool,
 }
 

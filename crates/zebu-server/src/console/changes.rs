@@ -137,8 +137,8 @@ impl Change {
     }
 }
 
-/// Returns an error if the console must not make this change for the caller. The server checks the ACL again when it
-/// receives the change.
+/// Checks that the caller is allowed to make this change through the console: see [`Caller::is_trusted_with`]. The
+/// usual ACL check still applies later, when the server handles the write request.
 fn check_trust(shared: &Shared, caller: &Caller, change: &Change, path: &str) -> Result<(), Refusal> {
     let parent = || path::split(path).map_or("/", |(parent, _)| parent);
     let (of, wanted) = match change {

@@ -10,12 +10,12 @@ use crate::shared::Shared;
 
 /// How long a cached result stays fresh, in milliseconds.
 const KEPT_MS: u64 = 5000;
-/// A result stays cached for at least its computation time multiplied by this factor. A factor of 20 limits
+/// Minimum time for which a result is cached, as a multiple of the time it took to compute. A factor of 20 limits
 /// recomputation to five percent of a CPU core.
 const PAUSES: u64 = 20;
 
-/// How long the console may keep showing an outdated cached result, in milliseconds. After that, it waits for the
-/// result to be recomputed.
+/// How long the console may keep showing an outdated cached result, in milliseconds. After this time, no result is
+/// shown until a new one has been computed.
 const SHOWN_MS: u64 = 30_000;
 
 /// The latest result of a slow computation. The computation runs only on demand, and on at most one thread at a time.

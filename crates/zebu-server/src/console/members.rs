@@ -114,8 +114,8 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
     places.iter().map(describe).collect()
 }
 
-/// Describes another ensemble member for the console. `known` is the state that this member last reported, and can be a
-/// second old. `leader`, the current leader's id, is always up to date.
+/// Describes another ensemble member for the console. `known` is the member's last reported state, which may be out of
+/// date. If it disagrees with `leader` (the current leader's id), `leader` takes precedence.
 fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<Sid>) -> Value {
     let is_leader = leader == Some(sid);
     let (seen, note) = match known {

@@ -32,8 +32,8 @@ impl CallerKind {
         let is_text = |bytes: &[u8]| bytes.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n'));
         match sent {
             word if word.trim_ascii_end().len() <= WORD_BYTES_MAX && is_text(word) => Self::Probe,
-            // The first eight bytes of a ZooKeeper server's message are never all printable. If they are, the sender
-            // uses a text protocol such as HTTP.
+            // Eight printable bytes at the start indicate a text protocol such as HTTP. A ZooKeeper server's message
+            // never starts that way.
             _ if is_text(sent.get(..TEXT_BYTES).unwrap_or(sent)) => Self::Text,
             // The first two bytes of a TLS handshake record: its type, and the major protocol version.
             [0x16, 0x03, ..] => Self::Tls,
@@ -43,10 +43,10 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs a refused connection on `port`, if the cause is clear from the connection's first bytes. This covers text
-    /// protocols such as HTTP, and unexpected TLS handshakes. Port probes and recent duplicates are ignored. Returns
-    /// `true` if the calling code must log the refusal itself. That is the case for `CallerKind::Unknown`, which could
-    /// be a real ZooKeeper server.
+    /// Logs a refused connection on `port` if its first bytes explain the refusal: a text protocol such as HTTP, or an
+    /// unexpected TLS handshake. Port probes and recent duplicates are not logged. Returns `true` for
+    /// `CallerKind::Unknown`, which could be a real ZooKeeper server; the calling code must then log the refusal
+    /// itself.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,

@@ -158,8 +158,8 @@ pub(super) mod tests {
         HostPort::new(&address.ip().to_string(), address.port())
     }
 
-    /// Returns an address that does not respond, like an address behind a firewall that drops packets. The listening
-    /// socket has room for only one connection in its accept queue, and the queue is full.
+    /// Returns an address that does not respond, as if a firewall were dropping its packets. This is simulated with a
+    /// listening socket whose one-entry accept queue is already full.
     pub(in crate::ensemble) fn firewalled() -> (HostPort, impl Sized) {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from(([127, 91, 0, 3], 0)).into()).unwrap();
@@ -242,8 +242,8 @@ pub(super) mod tests {
     async fn a_socket_is_never_connected_with_itself() {
         let own = refusing();
         let address = SocketAddr::new(own.host.parse().unwrap(), own.port);
-        // Bind the socket to the destination port, so that it connects to itself. The kernel would choose this source
-        // port only rarely.
+        // Force the socket to connect to itself by binding it to the destination port. Left to choose a source port,
+        // the kernel would rarely pick this one.
         let bind = move |socket: &TcpSocket| socket.bind(address);
         let failure = connect(vec![(own, Ok(vec![address]))], bind, &Arc::default(), ONCE).await;
         let failure = failure.err().unwrap();

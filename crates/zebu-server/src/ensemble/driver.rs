@@ -92,8 +92,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // Now that the urgent work is done, send transactions to the observers that were skipped earlier. These
-        // observers have not forwarded a request recently, so no client is waiting for the transactions.
+        // Now that the urgent work is done, send the transactions that were deferred for some observers. These
+        // observers have not forwarded a request recently, so the delay holds up no replies.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -177,8 +177,8 @@ impl EnsembleDriver {
                 unhandled,
             } => {
                 // If the leader has disconnected and this batch of messages is over a tick old, discard the batch and
-                // stop following. Otherwise, this server would keep serving clients without a leader until it had
-                // cleared its backlog. A more recent batch is still handled, because clients may be waiting for its
+                // stop following. Working through the whole backlog first would keep this server serving clients
+                // without a leader. A more recent batch is still handled, because clients may be waiting for its
                 // results.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
@@ -282,8 +282,8 @@ pub(crate) struct ServerOutside {
     pub(super) client_port: Arc<Mutex<ClientPort>>,
     /// The port most recently opened for learners to connect to. It may have been closed since.
     pub(super) port: Option<QuorumPort>,
-    /// A counter that is incremented each time the server ends a role and closes `port`. Each event from a port carries
-    /// the value from when that port was opened, so late events from a closed port can be ignored.
+    /// Generation counter for `port`, incremented each time the server leaves a role and closes the port. Every event
+    /// from a port carries that port's generation, so late events from a closed port can be ignored.
     pub(super) port_number: u64,
     pub(super) links: Links,
     pub(super) next_learner: Arc<AtomicU64>,

@@ -31,8 +31,8 @@ use crate::shared::Shared;
 use crate::thread::guarded;
 
 /// Time limits for connecting to a leader. A learner may get the election result before the new leader does, so the
-/// leader's port may not be open yet. If it does not open within these limits, that server is unreachable or no longer
-/// the leader.
+/// leader's port may not be open yet. If the port does not open in time, the learner assumes that the elected server is
+/// unreachable or no longer the leader.
 ///
 /// Java ZooKeeper waits for `initLimit` by default. But most operators size `initLimit` for transferring a large tree,
 /// so a learner would waste all that time if the leader's machine is down.
@@ -45,8 +45,8 @@ const PATIENCE: Patience = Patience {
 const LOOK_UP: Duration = Duration::from_secs(12);
 /// How long to wait before retrying a failed lookup of the leader's host name.
 const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
-/// Minimum time between connection attempts when the leader hangs up without sending anything. With TLS or SASL, that
-/// may mean the leader rejected this server and will do so again.
+/// Minimum time between connection attempts when the leader hangs up without sending anything. With TLS or SASL, the
+/// leader may have rejected this server's credentials, so an immediate retry would fail too.
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
@@ -221,9 +221,9 @@ impl Task {
                         said,
                         unhandled,
                     };
-                    // PROPOSAL, COMMIT and INFORM messages may be handled right here, which avoids waking the node
+                    // PROPOSAL, COMMIT and INFORM messages may be handled on this thread, which avoids waking the node
                     // thread. All other messages are passed to the node thread. Synchronization messages in particular
-                    // often need slow disk I/O, and this thread could not read from the leader in the meantime.
+                    // often need slow disk I/O, which would keep this thread from reading from the leader.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.tell(event),

@@ -12,14 +12,14 @@ use zebu_zab::LearnerId;
 use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
-/// Maximum backlog of transactions not yet sent to all observers, in bytes. At this limit, the slowest observer is
-/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 100-byte writes
-/// per second, a stalled observer takes 17 seconds to reach the limit. By then, `syncLimit` has usually disconnected it
-/// anyway.
+/// Maximum size of the transactions buffered for observers, in bytes. At this limit, the slowest observer is
+/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 writes per second
+/// of 100 bytes each, a stalled observer reaches the limit in 17 seconds. By then, it has usually been disconnected for
+/// exceeding `syncLimit` anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
-/// Maximum backlog of proposals not yet sent to all followers, in bytes. This must exceed the limit on requests in
-/// flight (256 MiB, see `limits.rs`). If a follower that is needed for a quorum stalls, all requests in flight can pile
-/// up in its queue. That alone must not get the follower disconnected.
+/// Maximum size of the proposals buffered for followers, in bytes. If the quorum depends on a stalled follower, all
+/// requests in flight can pile up in that follower's queue. To avoid disconnecting the follower for this alone, the
+/// value must exceed the limit on requests in flight (256 MiB, see `limits.rs`).
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
@@ -29,8 +29,9 @@ const OBSERVERS_SENT_AT_ONCE: usize = 3;
 /// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
 /// [`Learners::take_turns`] sends them later, to one observer at a time.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Batch size for writes to passive observers. The node thread writes to one passive observer per millisecond on
-/// average. With a batch size of 3, an otherwise idle thread wakes every 3 ms and writes to three observers.
+/// Batch size for writes to passive observers (those that have not forwarded a request recently). The node thread
+/// writes to one such observer per millisecond on average. With a batch size of 3, an otherwise idle thread wakes every
+/// 3 ms and writes to three observers.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -40,8 +41,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The observer that most recently had its deferred transactions sent, and the time at which they were sent.
-    /// Observers are served in round-robin order, so the next search starts after this one.
+    /// Position in the round-robin that sends deferred transactions to observers: the observer served last, and when.
+    /// The next search starts after this observer.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
@@ -86,8 +87,8 @@ pub(super) enum SyncKind {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// The packets may be sent later, by `take_turns`. This applies to an observer that has not forwarded a client
-    /// request recently, because none of its clients should be waiting for the packets.
+    /// The packets may be sent later, by `take_turns`. The learner is an observer that has not forwarded a client
+    /// request recently, so none of its clients should be waiting for the packets.
     Deferred,
     /// The learner is an observer, and its queue holds nothing but INFORM packets. These are not urgent, because
     /// observers are never part of a quorum.
@@ -230,8 +231,8 @@ impl Learners {
         }
     }
 
-    /// Prepares to send a learner transactions from the log, and returns its connection. The learner's queue must be
-    /// flushed and fully sent before the log is read. The caller must wait for this with [`Link::drained`].
+    /// Prepares to send transactions from the log to a learner, and returns the learner's connection. Before reading
+    /// the log, the caller must use [`Link::drained`] to wait until all queued packets have been flushed and sent.
     pub(super) fn read_log(&mut self, id: LearnerId) -> Option<Arc<Link>> {
         let learner = self.links.get_mut(&id)?;
         learner.news = News::Other;

@@ -1,5 +1,5 @@
-//! Reads transactions from the log on disk, for learners that need older transactions than those in memory. The log is
-//! read only as fast as the learner receives the data.
+//! Reads transactions from the log on disk when a learner needs some that are no longer in memory. The log is read only
+//! as fast as the learner receives the data.
 
 use std::sync::Arc;
 

@@ -40,9 +40,10 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Protection {
     tls: Option<Arc<Tls>>,
     sasl: Option<Arc<Authentication>>,
-    /// Timeout for the TLS handshake and for SASL authentication on outgoing connections: `initLimit` ticks. It is this
-    /// long because a new Java leader opens its port but accepts no connections until it has written a full snapshot.
-    /// `None` on the election port, where connections are accepted promptly and short timeouts suffice.
+    /// Timeout for the TLS handshake and for SASL authentication when connecting to a leader (`initLimit` ticks). A
+    /// long timeout is needed because a new Java leader writes a full snapshot between opening its port and accepting
+    /// connections. The election port has no such delay, so it sets this field to `None` to get the usual short
+    /// timeouts.
     ///
     /// Source: `Learner.createSocket`, `Leader.lead`.
     pub(super) leader_answer_max: Option<Duration>,
@@ -136,8 +137,8 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
     let tls = &config.ensemble.tls;
     let lacks_key = !tls.enabled && tls.settings.key_store.is_none();
     if tls.port_unification && lacks_key {
-        // Without a key store, this server cannot accept TLS from other servers. This is only a warning, because Java
-        // ZooKeeper also starts with such a configuration.
+        // Without a key store, this server cannot accept TLS from other servers. Warn instead of refusing to start,
+        // because Java ZooKeeper accepts such a configuration.
         tracing::warn!("no other server can connect with TLS: portUnification=true needs ssl.quorum.keyStore.location");
     }
     if !tls.accepts_tls() || lacks_key {

@@ -498,9 +498,9 @@ mod tests {
         close(open).await;
     }
 
-    /// Commits can still be queued for a learner when the port is closed, for example on a TLS connection, which the
-    /// node thread cannot write to directly. The learner must receive them all, even if it is still sending packets of
-    /// its own.
+    /// Commits may still be queued for a learner when the port is closed. For example, they are queued on TLS
+    /// connections because the node thread cannot write to those directly. The learner must receive every commit, even
+    /// if it is still sending packets of its own.
     #[tokio::test]
     async fn a_learner_is_sent_everything_though_the_port_is_closed() {
         const LAST_BYTES: usize = 8 << 20;

@@ -105,8 +105,8 @@ impl Voters {
     }
 }
 
-/// After losing its leader, a follower must skip the leader's stale messages in its queue. The disconnect event is
-/// queued after them, so handling them all first would mean serving clients without a leader.
+/// After losing its leader, a follower must skip any stale messages from that leader that are still queued. The
+/// disconnect event comes after them, so handling them all first would mean serving clients without a leader.
 #[test]
 fn backlog_from_a_lost_leader_is_discarded() {
     let voters = Voters::start(2);

@@ -26,8 +26,8 @@ use crate::random::{Random, random_seed};
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
-/// Maximum size of the transactions that are waiting to be written to this server's log, in bytes. This backlog lets
-/// the other servers keep committing while the local disk stalls. At 100 MB/s, it covers a two-second stall.
+/// Maximum total size of the transactions waiting to be written to this server's log, in bytes. Allowing a backlog lets
+/// the other servers keep committing while the local disk stalls. At 100 MB/s, this limit covers a two-second stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
 
 /// The history that a server has on disk.

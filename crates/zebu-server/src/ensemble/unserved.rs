@@ -34,7 +34,8 @@ impl Unserved {
         }
     }
 
-    /// Starts tracking the time between server startup, at `now`, and the moment the server first serves clients.
+    /// Starts tracking the initial outage, which lasts from server startup (`now`) until the server first serves
+    /// clients.
     pub(super) fn at_start(now: Millis) -> Self {
         Self {
             is_start: true,
@@ -66,7 +67,8 @@ impl Unserved {
     }
 }
 
-/// Describes how many voters are needed to elect a leader.
+/// Formats the quorum needed to elect a leader, such as "2 of 3", for the log. During a membership change, the text
+/// includes the quorum of the pending configuration too.
 pub(super) fn needed(members: &Members) -> String {
     let committed = quorum(members.committed());
     if members.is_changing() {

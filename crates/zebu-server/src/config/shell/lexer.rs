@@ -360,7 +360,8 @@ impl<'a> Lexer<'a> {
 
     fn until_brace(&mut self, depth: u32) -> Vec<Part> {
         let mut builder = Builder::default();
-        // If references are nested too deeply, do not parse them: only count braces until the closing one is found.
+        // Nested `${...}` references are parsed recursively up to `DEPTH_MAX`. Beyond that depth, they are treated as
+        // plain text, and `open` counts their braces to find the `}` that ends the current reference.
         let mut open = 1_u32;
         while let Some(c) = self.next_char() {
             match c {

@@ -36,8 +36,8 @@ pub(super) enum PropertyName {
     /// The property is named either `zookeeper.<key>` or just `<key>`. The short form comes from older ZooKeeper
     /// releases.
     PrefixedOrBare,
-    /// The system property has the same name as the key, without a prefix. Java reads only this property; zebu also
-    /// reads the key from `zoo.cfg`.
+    /// The system property has the same name as the key, with no `zookeeper.` prefix. Java ZooKeeper reads such a
+    /// setting only from the system property, whereas zebu also accepts it in `zoo.cfg`.
     Bare,
     /// There is no system property for this key.
     FileOnly,
@@ -57,7 +57,7 @@ pub(super) enum Meaning {
         what: &'static str,
         quiet: &'static [&'static str],
     },
-    /// The key is accepted, but has no effect. If `set` contains a parser, the key's value is still validated with it.
+    /// The key is accepted, but has no effect. Its value is still validated if `set` provides a parser.
     Nothing { why: &'static str, set: Option<Set> },
     /// A misspelled key from Java ZooKeeper's documentation. Java itself ignores it; zebu treats it as an alias for the
     /// key given here.

@@ -210,8 +210,8 @@ macro_rules! defaults {
     };
 }
 
-/// The expected defaults of all keys that are stored in a configuration field. They are Java ZooKeeper 3.9.5's, except
-/// where zebu deliberately differs, as for `fastleader.maxNotificationInterval`, or the key exists only in zebu.
+/// The expected defaults of all keys that are stored in a configuration field. Most come from Java ZooKeeper 3.9.5. The
+/// exceptions are zebu-only keys and deliberate differences, such as `fastleader.maxNotificationInterval`.
 pub(super) const DEFAULTS: &[Shown] = defaults! {
     "request.warningthresholdms" = "Some(1000)" at slow_request_ms;
     "otlp.endpoint" = "None" at spans.endpoint;

@@ -344,9 +344,9 @@ fn every_line_changes_only_its_own_field() {
         expected.file.clone_from(&loaded.config.file);
         change(&mut expected);
         assert_eq!(loaded.config, expected, "{line}");
-        // A line must load without a notice, with two exceptions. `clientPort` and `dataDir` may be reported as
-        // duplicates, because the base configuration already sets them. A key may also get one notice if zebu or Java
-        // ignores it in `zoo.cfg`.
+        // Most lines must load without any notice. One notice is allowed for `clientPort` and `dataDir`, which
+        // duplicate lines in the base configuration. One is also allowed for keys that have no effect in zebu, and for
+        // keys that Java reads only as system properties.
         let key = key_of(line);
         let is_used = table::by_key(key)
             .is_some_and(|row| matches!(row.meaning, Meaning::Used(_)) && row.property != table::PropertyName::Bare);

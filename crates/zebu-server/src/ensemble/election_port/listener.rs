@@ -25,8 +25,8 @@ use crate::ensemble::protection::Unprotected;
 use crate::links::transport::Transport;
 use crate::listeners::canonical;
 
-/// Maximum number of connections still waiting for an initial message. At the limit, each new connection evicts the
-/// oldest. That one is unlikely to be from a server, since servers identify themselves immediately.
+/// Maximum number of connections that have not sent an initial message yet. At the limit, each new connection evicts
+/// the oldest, which is unlikely to be from a server: servers identify themselves immediately.
 pub(super) const SILENT_MAX: usize = 64;
 /// Sid sent by observers that have not been assigned one.
 ///
@@ -163,8 +163,8 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
     let identified = match identified.unwrap_or(Err(Refusal::Slow(timeout_ms))) {
         Ok((message, mut transport)) => {
             let authenticated = match authenticate(&port, &mut transport, &mut received).await {
-                // This is not an error: a server with a lower sid closes the connection, and waits for this server to
-                // connect to it.
+                // It is normal for a peer with a lower sid to disconnect here. It then waits for this server to connect
+                // back.
                 Err(Unprotected::Unauthenticated(Unauthenticated::Closed)) if message.sid < port.config.sid => Ok(()),
                 authenticated => authenticated,
             };
@@ -229,8 +229,8 @@ async fn authenticate(port: &Inner, transport: &mut Transport, received: &mut Ve
 /// is no valid message.
 async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>) -> Result<InitialMessage, Refusal> {
     loop {
-        // Check for text first: in the format used before ZooKeeper 3.5, the message is just an eight-byte sid, so any
-        // eight characters would be accepted as a sid.
+        // Reject text before decoding. Before ZooKeeper 3.5, the initial message was just an eight-byte sid. The
+        // decoder still supports that format, so it would mistake any eight characters for a sid.
         if CallerKind::judge(received) == CallerKind::Text {
             return Err(Refusal::NoServer);
         }

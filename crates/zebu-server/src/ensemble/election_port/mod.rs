@@ -62,8 +62,8 @@ pub(crate) struct ElectionPort {
 }
 
 impl ElectionPort {
-    /// Opens the port. Returns once the port is open on at least one address; the port may open on the others later. A
-    /// connection to another server is opened only when there is a frame to send.
+    /// Opens the election port. Returns once at least one address is bound; the remaining addresses may be bound later.
+    /// A connection to another server is opened only when there is a frame to send.
     ///
     /// # Errors
     /// If no address can be resolved and bound, or the addresses do not fit in an initial message.
@@ -143,10 +143,9 @@ impl ElectionPort {
         }
     }
 
-    /// Moves the election port to new addresses in the background, retrying any that cannot be bound. The switch
-    /// happens as soon as one new address is bound: the server closes the old addresses and advertises the new ones
-    /// from then on. If a new address is already in use, the server switches without waiting. This lets two servers
-    /// swap addresses.
+    /// Moves the election port to new addresses in the background, retrying any that cannot be bound. As soon as one
+    /// new address is bound, the server stops listening on the old addresses and advertises the new ones. It also does
+    /// so if a new address is in use, so that two servers can swap addresses without waiting for each other forever.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.
@@ -171,7 +170,7 @@ impl ElectionPort {
     }
 
     /// Sends a frame to a server, connecting first if necessary. The frame replaces any unsent frame for that server.
-    /// The last frame is resent on every new connection, in case it was lost with the old one.
+    /// The last frame is resent after every reconnect, in case it was lost when the previous connection closed.
     ///
     /// Frames for a server that is not a member are sent only while it is connected.
     pub(crate) fn send(&self, to: Sid, frame: Vec<u8>) {

@@ -45,8 +45,8 @@ const CALL_BACK_GRACE: Duration = Duration::from_millis(100);
 /// A connection that closes sooner than this counts as a failed attempt, unless an election message was received on it.
 const WORTHWHILE: Duration = Duration::from_secs(1);
 
-/// How long a server may be unreachable before a warning is logged. Until then, it may simply be restarting or not
-/// started yet.
+/// How long a peer may be unreachable before a warning is logged. A shorter absence may just mean that the peer is
+/// restarting or has not started yet.
 const MISSING_AFTER: Duration = Duration::from_secs(30);
 
 impl Inner {
@@ -84,8 +84,7 @@ pub(super) struct PeerTask {
     unhandled: Arc<Semaphore>,
     /// Whether the peer was last reported as reachable; `None` before the first report.
     is_reachable: Option<bool>,
-    /// Addresses at which a peer with a lower server id has asked this server to connect back. `None` if it has not
-    /// asked.
+    /// Addresses to connect back to, as requested by a peer with a lower server id. `None` if there is no such request.
     call_back: Option<Vec<HostPort>>,
     /// Deadline for a peer with a larger server id to connect back to this server. `None` if no such connection is
     /// expected.
@@ -100,8 +99,8 @@ pub(super) struct PeerTask {
     /// Number of consecutive failed connection attempts. An attempt also counts as failed if the connection closes
     /// within a second ([`WORTHWHILE`]) without delivering an election message.
     failures: u32,
-    /// The time since which the peer has had no working connection. Initially, this is the task's start time. If the
-    /// peer is gone for too long, a warning is logged and this field is cleared so that the warning is not repeated.
+    /// When the last working connection to the peer was lost; initially, the task's start time. If the peer stays
+    /// unreachable for too long, a warning is logged and this field is cleared so that the warning is not repeated.
     away_since: Option<Instant>,
 }
 
