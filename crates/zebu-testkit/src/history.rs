@@ -173,8 +173,8 @@ impl Request {
     }
 }
 
-/// Converts a recorded value to the node data that it stands for. If the value ends in a suffix such as `+12`, 12 dots
-/// are appended as padding. This keeps large payloads out of the recorded history.
+/// Converts a recorded value to the node data that it represents. A suffix such as `+12` means that the value is padded
+/// with 12 dots. This notation keeps large payloads out of the recorded history.
 fn data_of(value: &str) -> Option<Vec<u8>> {
     if value == NULL {
         return None;

@@ -81,7 +81,7 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
     if let Some(mib) = options.heap_mib {
         command.arg(format!("-Xms{mib}m")).arg(format!("-Xmx{mib}m"));
     }
-    // Use UTF-8, as current servers do: the JVM decodes digest passwords with its default charset.
+    // The JVM decodes digest passwords with its default charset, so set it to UTF-8 to match current servers.
     command.args([
         "-Dfile.encoding=UTF-8",
         "-Djava.awt.headless=true",

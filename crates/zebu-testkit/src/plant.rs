@@ -94,8 +94,7 @@ impl Plant {
     }
 }
 
-/// Finds each successful `setData` that is not part of a multi. Returns their zxids, history indexes and paths, sorted
-/// by zxid.
+/// Returns the zxid, record index and path of each successful `setData` outside a multi, sorted by zxid.
 fn sets(records: &[Record]) -> Vec<(i64, usize, String)> {
     let mut sets = Vec::new();
     for (index, record) in records.iter().enumerate() {

@@ -30,7 +30,7 @@ impl Random {
         self.next_u64() % bound
     }
 
-    /// Returns `true` at random. For example, `once_in(4)` is true a quarter of the time.
+    /// Returns `true` with a probability of one in `times`.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.below(times) == 0
     }

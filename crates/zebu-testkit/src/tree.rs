@@ -13,8 +13,8 @@ const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Reply timeout. An idle server replies much sooner.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// The node that holds the server list. Its Stat is not compared, because it can differ between servers: until the list
-/// first changes, each server puts its own start time there.
+/// The node that holds the ensemble configuration. Its Stat is left out of comparisons because it can differ between
+/// servers: until the first reconfiguration, the Stat contains each server's own start time.
 const CONFIG: &str = "/zookeeper/config";
 
 /// A node as seen by a client.

@@ -28,8 +28,7 @@ use crate::{
     Validity,
 };
 
-/// Limits the warnings about certificates that do not match a server's host name. The warning is logged once per
-/// server, for at most this many servers.
+/// Maximum number of servers for which a certificate name mismatch is logged. Each server is reported only once.
 const MISNAMED_MAX: usize = 256;
 /// Interval between runs of the tasks in [`TlsContext::maintain`].
 const MAINTENANCE: Duration = Duration::from_secs(60);
@@ -219,8 +218,8 @@ impl TlsContext {
             is_required: true,
             names: are_names_compared.then(|| names.to_vec()),
         }));
-        // TLS sends the server name only if it is a host name rather than an address. The TLS library always requires a
-        // value, so fall back to a dummy address if there is no host name.
+        // The TLS library always requires a server name, so use a dummy IP address if there is no host name. The peer
+        // never sees this address, because the handshake carries only host names.
         let name = names
             .iter()
             .filter_map(|name| ServerName::try_from(name.clone()).ok())
@@ -398,8 +397,8 @@ fn accepting(
             names: None,
         })),
         (ClientAuth::Want, None) => {
-            // Without a trust store, no client certificate can be verified. In this case, Java ZooKeeper accepts only
-            // clients that send no certificate. Zebu does not ask for one.
+            // Do not ask clients for a certificate, because none can be verified without a trust store. With the same
+            // settings, Java ZooKeeper refuses every client that sends one.
             tracing::warn!(
                 "clients are not asked for certificates, since there is no trust store (trustStore.location)"
             );
@@ -480,8 +479,8 @@ fn peer_certificate(connection: &rustls::CommonState) -> Option<PeerCertificate>
     Some(PeerCertificate::new(certificate.clone().into_owned()))
 }
 
-/// File metadata used to detect changes. It also detects a symbolic link being repointed to another file, as happens
-/// with mounted Kubernetes secrets.
+/// File metadata used to detect changes. Includes the device and inode, which change when a symbolic link is repointed
+/// to another file, as happens with mounted Kubernetes secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct FileState {
     device: u64,

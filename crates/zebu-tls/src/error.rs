@@ -66,8 +66,8 @@ fn describe(error: &io::Error) -> String {
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             "the other side requires a certificate, and none was sent".to_owned()
         }
-        // A Java peer sends this alert if it required a certificate and received none. A Go peer sends it if it does
-        // not trust the certificate that it received.
+        // This alert is ambiguous. From a Java peer, it means that a required certificate was not sent. From a Go peer,
+        // it means that our certificate is not trusted.
         Error::AlertReceived(AlertDescription::BadCertificate) => {
             "the other side received no certificate from this side, or one that it does not accept".to_owned()
         }

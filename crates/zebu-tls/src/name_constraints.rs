@@ -29,7 +29,7 @@ enum Position {
     Unknown,
 }
 
-/// Returns whether the name constraints of `issuer` permit all names in `certificate`, which is below it in the chain.
+/// Returns whether the name constraints of the CA `issuer` permit all names in a certificate further down the chain.
 pub(crate) fn permit(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
     let mut extensions = issuer.extensions().iter();
     let Some(extension) = extensions.find(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
@@ -42,8 +42,8 @@ pub(crate) fn permit(issuer: &X509Certificate<'_>, certificate: &X509Certificate
     }
 }
 
-/// Returns all names in a certificate: its subject, plus its alternative names or, if it has none, the email addresses
-/// in its subject. Returns `None` if the alternative names cannot be parsed.
+/// Returns a certificate's subject and alternative names. If there are no alternative names, the email addresses in the
+/// subject take their place. Returns `None` if a name cannot be parsed.
 fn names<'a>(certificate: &'a X509Certificate<'a>) -> Option<Vec<GeneralName<'a>>> {
     let subject = certificate.subject();
     let mut names = Vec::new();
@@ -169,7 +169,7 @@ fn is_same_value(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<
     Some(normal(one)? == normal(other)?)
 }
 
-/// Returns whether a host name belongs to the domain `tree`. A leading dot excludes the domain itself.
+/// Returns whether a host name belongs to the domain `tree`. If `tree` starts with a dot, only its subdomains match.
 fn is_host_in(name: &str, tree: &str) -> Option<bool> {
     let (name, tree) = (name.to_ascii_lowercase(), tree.to_ascii_lowercase());
     let is_inside = match name.strip_suffix(&tree) {

@@ -15,8 +15,8 @@ pub struct Records {
 }
 
 impl Records {
-    /// Splits a TLS stream into its socket and its encryption state. The stream may have buffered data that it has
-    /// already received, so call [`Records::receive`] once without waiting for the socket to become readable.
+    /// Splits a TLS stream into its socket and its encryption state. Incoming data may already be buffered, so call
+    /// [`Records::receive`] once before waiting for the socket to become readable.
     #[must_use]
     pub fn of<S>(stream: TlsStream<S>) -> (S, Self) {
         let (socket, connection) = match stream {

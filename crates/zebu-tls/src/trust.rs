@@ -130,9 +130,8 @@ impl Trust {
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // Report the unknown issuer, because that is the problem the operator must fix. The TLS library's error is
-            // misleading here. It is about an intermediate CA's extended key usage, which both Java and our own check
-            // ignore.
+            // Report the unknown issuer, because that is the problem the operator must fix. The TLS library
+            // misleadingly blames an intermediate CA's extended key usage, which both Java and our own check ignore.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }

@@ -440,7 +440,8 @@ async fn purposes_of_the_certificate_count_and_those_of_its_authority_do_not() {
     }
 }
 
-/// Also covers a client certificate that is marked as a CA, which the TLS library would refuse on its own.
+/// Name constraints on a CA in the trust store are ignored. This holds even for a client certificate that is marked as
+/// a CA, which the TLS library would refuse on its own.
 #[tokio::test]
 async fn name_constraints_of_a_trusted_authority_do_not_count() {
     let pair = Pair::new();

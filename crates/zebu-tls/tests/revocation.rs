@@ -121,8 +121,8 @@ impl Setup {
         server
     }
 
-    /// Connects a client with a new certificate. Returns the server's error, or an empty string if the server accepts
-    /// it.
+    /// Connects a client with a new certificate. Returns the server's error, or an empty string if the client is
+    /// accepted.
     async fn connect(&self, server: &TlsContext, serial: u64, point: Option<&str>) -> String {
         let path = self.dir.path().join("client.pem");
         self.connect_with(server, self.authority.issue(&path, serial, point))

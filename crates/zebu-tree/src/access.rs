@@ -208,8 +208,8 @@ pub(crate) fn parse_network(text: &str) -> Option<(IpAddr, u32)> {
     }
 }
 
-/// Parses an address as Java does. The numbers in an IPv4 address may have a plus sign and leading zeros. An IPv6
-/// address must not end with an IPv4 address.
+/// Parses an address as Java ZooKeeper does. The numbers in an IPv4 address may have a plus sign and leading zeros.
+/// IPv6 addresses with an embedded IPv4 address, such as `::ffff:1.2.3.4`, are rejected.
 ///
 /// Source: `IPAuthenticationProvider.addr2Bytes`, `parseV6Segment`.
 pub(crate) fn parse_address(text: &str) -> Option<IpAddr> {

@@ -114,9 +114,8 @@ impl Tree {
         if let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
-                // Java ZooKeeper before 3.4 did not log `parent_cversion`, so the field is −1. Do not increment the
-                // parent's `cversion` in that case. The node to create is already in the tree, so the parent has
-                // already counted it.
+                // In logs from Java ZooKeeper before 3.4, `parent_cversion` is missing and reads as −1. Leave the
+                // parent unchanged in that case: the node already exists, so `cversion` already reflects its creation.
                 if create.parent_cversion != -1 {
                     raise(parent, header.zxid, create.parent_cversion);
                 }
@@ -141,12 +140,12 @@ impl Tree {
     /// created.
     ///
     /// This happens only when the log is replayed onto a newer state of the tree, because the leader never prepares a
-    /// create for an existing path. The node comes from this transaction or a later one, so the rest of the replay will
-    /// bring it up to date. Its children are newer too, and are kept.
+    /// create for an existing path. The existing node was created by this transaction or a later one, so the rest of
+    /// the replay will bring it up to date. Its children come from later transactions, and are kept.
     ///
     /// Java ZooKeeper resets only the ACL, but the owner must be reset too. Suppose that session A created an ephemeral
-    /// node, A was closed, and session B then recreated the node. Replaying A's close must delete the node. That
-    /// transaction may not list A's nodes, so the node is found only if A is its owner again.
+    /// node, A was closed, and session B then recreated the node. Replaying A's close must delete the node. If that
+    /// transaction does not list A's nodes, they are looked up by owner, so the node must belong to A again.
     fn begin_again(&mut self, slot: Slot, create: &CreateTxn, stat: &StatPersisted) {
         let old_len = self.nodes.data(slot).len();
         self.replace_node(&create.path, slot, (&create.data).into(), &create.acl, stat);

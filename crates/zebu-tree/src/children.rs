@@ -114,8 +114,8 @@ impl Tables {
                 Children::Chain { first: slot, count: 1 }
             }
             Children::Chain { first, count } if count < CHAIN_MAX => {
-                // Append at the end, so that short child lists are returned in creation order. ZooKeeper does not
-                // guarantee any order, but some programs rely on this one.
+                // Append at the end, so that short child lists are returned in creation order. Some programs rely on
+                // this, although ZooKeeper does not guarantee any order.
                 let mut last = first;
                 while slots.link(last).next != NONE {
                     last = slots.link(last).next;

@@ -144,7 +144,7 @@ impl Heap {
             page.place = number(self.roomy[class].len());
             self.roomy[class].push(number(at));
         }
-        // Free an empty page, unless it is the only page of its block size with free space. Without this exception,
+        // Free the page if it is empty, but keep at least one page with free space for this block size. Otherwise,
         // repeatedly adding and removing a single block would allocate a page each time.
         if is_empty && self.roomy[class].len() > 1 {
             self.unlist(at);

@@ -116,8 +116,8 @@ impl Listing {
     /// Appends the names, each preceded by its length.
     pub fn encode(&self, out: &mut impl Write) {
         for page in self.pages.iter().filter(|page| !page.names.is_empty()) {
-            // Use `put_counted` so that the names are included in the reply's memory use. They are copies that the tree
-            // does not own, and the reply keeps them in memory even after the children have changed.
+            // Use `put_counted` so that the names count towards the reply's memory use. They are copies, not shared
+            // with the tree, and stay in memory for as long as the reply exists.
             out.put_counted(&page.names);
         }
     }

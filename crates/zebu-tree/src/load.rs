@@ -38,8 +38,8 @@ pub enum LoadError {
     NoRoot,
 }
 
-/// Returns the placeholder ACL for nodes whose real ACL is missing from the snapshot. It grants nothing (an empty list
-/// would grant everything). Clients cannot set this ACL, so it also identifies such nodes.
+/// Returns the placeholder ACL for nodes whose real ACL is missing from the snapshot. Its single entry grants nothing,
+/// whereas an empty list would grant everything. Clients cannot set this ACL, so it is never mistaken for a real one.
 pub(crate) fn unknown_acl() -> AclList {
     AclList::new(alloc::vec![Acl::new(Perms(0), "world", "unknown")])
 }
@@ -106,8 +106,8 @@ impl Loader {
         }
         let no_parent = || LoadError::NoParent { path: path.into() };
         let (parent, name) = zebu_proto::path::split(path).ok_or_else(no_parent)?;
-        // In a snapshot, the root's path is empty. If `/` were accepted as a parent, `//a` would be a second name for
-        // `/a`.
+        // Reject paths such as `//a`, which would otherwise be loaded as `/a`. A valid path never has `/` as its
+        // parent, because snapshots use the empty path for the root.
         if parent == "/" {
             return Err(no_parent());
         }

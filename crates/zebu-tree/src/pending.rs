@@ -101,7 +101,7 @@ struct NodeState {
 
 impl NodeState {
     /// Updates this parent's state for a child created by transaction `zxid`. If the new `cversion` has wrapped around,
-    /// the parent keeps its old, higher value, because applying a transaction never lowers it.
+    /// the old, higher value is kept. This matches the tree, where applying a transaction never lowers `cversion`.
     fn add_child(&mut self, zxid: Zxid, cversion: i32) {
         if cversion > self.stat.cversion {
             self.stat.cversion = cversion;

@@ -141,8 +141,9 @@ pub(crate) struct Size {
     pub(crate) bytes: i64,
 }
 
-/// Maximum number of bytes to parse from a quota node: eight times the longest string ZooKeeper writes. The limit is
-/// needed because any client can store large data in a quota node, and every write in the quota's subtree reparses it.
+/// Maximum number of bytes to parse from a quota node: eight times the longest string ZooKeeper writes. Without a
+/// limit, any client could slow down writes by storing large data in a quota node, because the node is parsed on every
+/// write to the quota's subtree.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
 /// The contents of a `zookeeper_limits` or `zookeeper_stats` node: `count=N,bytes=N`, followed by `=` and `;key=N` for

@@ -29,8 +29,8 @@ use crate::{Tree, is_too_deep, quota};
 
 /// Limits each call to [`Restoration::compare`] to about this many bytes of node data, which takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of changes per transaction, and the approximate maximum transaction size in bytes. The size is
-/// exceeded only for a single large node.
+/// Limits on one transaction: the number of changes, and the approximate size in bytes. A transaction exceeds the size
+/// limit only if a single node is too large to fit.
 const TXN_CHANGES_MAX: usize = 256;
 const TXN_BYTES_MAX: usize = 64 << 10;
 /// Log overhead per change in bytes, excluding path, data and ACL. Rounded up.
@@ -59,8 +59,8 @@ const LIMITS: u8 = 1 << 5;
 /// `zookeeper_limits` nodes.
 const USAGE: u8 = 1 << 6;
 
-/// Mask of the node flags that are computed once, from the snapshot alone. All other flags are recomputed each time the
-/// current tree is compared with the snapshot.
+/// The node flags that depend only on the snapshot, and so never change during a restore. All other flags describe
+/// differences from the current tree, and are recomputed by each comparison.
 const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 
 /// The order in which nodes are created. Quota definitions (flag `LIMITS`) come first, then quota usage nodes (flag
@@ -301,9 +301,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // The parent has no match in the snapshot, but it may be about to be recreated. This node would then be
-                // recreated too, and must keep its `cversion`. So look for this node in the snapshot by its full path.
-                // `counters` has an entry for every node to recreate, so the lookup is needless if that map is empty.
+                // A node that is recreated along with an ancestor must keep its `cversion`. Its parent has no match in
+                // the snapshot, so look the node up by its full path. Skip the lookup if `counters` is empty, because
+                // no ancestor is being recreated in that case.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -348,9 +348,9 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a `zookeeper_stats` node must be recreated, which makes the server recount the quota's usage.
-    /// This is necessary if the restore adds a missing `zookeeper_limits` node next to it. The server does not track
-    /// usage while that node is missing, so the stored usage may be out of date.
+    /// Returns whether a `zookeeper_stats` node must be recreated to make the server recount the quota's usage. A
+    /// recount is needed if the quota's `zookeeper_limits` node exists only in the snapshot. The server does not track
+    /// usage for a quota without that node, so the stored usage may be out of date.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();
@@ -535,8 +535,8 @@ impl Tree {
         }
     }
 
-    /// Returns the type of a node. Recognizes TTL nodes even on a server without `extendedTypesEnabled`. Otherwise,
-    /// they would look like ephemeral nodes, which are not restored.
+    /// Returns the type of a node. Recognizes TTL nodes even on a server without `extendedTypesEnabled`, so that the
+    /// restore does not mistake them for ephemeral nodes and skip them.
     fn owner(&self, slot: Slot) -> Owner {
         match self.settings.owner_rules.owner(self.nodes.stat(slot).ephemeral_owner) {
             Owner::Session(session) => self.hidden_ttl_ms(session).map_or(Owner::Session(session), Owner::Ttl),
@@ -544,8 +544,8 @@ impl Tree {
         }
     }
 
-    /// Estimates the size in bytes of the changes needed to restore a node. The estimate counts the path four times,
-    /// because it can appear that often in these changes.
+    /// Estimates the size in bytes of the changes needed to restore a node. The node's path can appear in these changes
+    /// up to four times.
     fn change_bytes(&self, slot: Slot, path_length: usize) -> usize {
         let body = self.nodes.body(slot);
         let entries = self.acls.rights(body.acl).list().entries().unwrap_or_default();

@@ -54,8 +54,8 @@ impl Settings {
         }
     }
 
-    /// Returns the size in bytes of the largest transaction that every server can read from its log. Java servers
-    /// refuse transactions above a certain multiple of `jute.maxbuffer`, so this value stays below that threshold.
+    /// Returns a transaction size limit, in bytes, that every server can handle when reading its log. The limit is
+    /// derived from `jute.maxbuffer`, because Java servers refuse transactions larger than a multiple of that setting.
     #[must_use]
     pub const fn record_bytes_max(&self) -> usize {
         const FACTOR: usize = 2;

@@ -73,9 +73,9 @@ impl Tree {
         }
         if expected == self.digest {
             if self.foreign_paths > 0 {
-                // The tree has non-ASCII paths, so the digests can match only if the leader encodes paths as UTF-8, as
-                // zebu does. Forget any other character set detected earlier in this epoch. A standalone server can
-                // switch character sets within an epoch, by restarting with a different locale.
+                // The digests match despite non-ASCII paths, so the leader must be encoding paths as UTF-8, as zebu
+                // does. Discard the character set detected earlier. It can be stale even within one epoch, because a
+                // standalone server may have restarted with a different locale.
                 self.charset = None;
             }
             return Verdict::Equal;

@@ -32,8 +32,8 @@ pub struct LogRead {
     pub learner: LearnerId,
     /// The last transaction that the learner has.
     pub after: Zxid,
-    /// The zxid of the last transaction to read, which is already durable. If `until` equals `after`, there is nothing
-    /// to read. Such an empty read is used to wait until the learner has received all data sent so far.
+    /// Zxid of the last transaction to read. That transaction is already durable. If `until` equals `after`, the read
+    /// is empty, and serves only to wait until the learner has received all data sent so far.
     pub until: Zxid,
     /// Stop reading once the transactions add up to this many bytes. The result must contain at least one transaction,
     /// whatever its size.
@@ -119,8 +119,9 @@ pub(crate) enum Next {
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// The last transaction in the on-disk log, or `None` if log reads are disabled. The pause between two batches is
-    /// implemented as an empty log read. So with `None`, a learner is sent all its missing transactions in one batch.
+    /// The last transaction in the on-disk log, or `None` if log reads are disabled. Without log reads, a learner is
+    /// sent all its missing transactions at once, because the server relies on an empty log read to wait between
+    /// batches.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -232,8 +233,8 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // DIFF must not carry a zxid lower than the learner's own (`after`). The learner can be at the start of a
-            // new epoch, such as 0x300000000, while this server's last transaction is still in the previous epoch.
+            // DIFF must not carry a zxid lower than the learner's own (`after`). `last` is lower if the learner is at
+            // the start of a new epoch, such as 0x300000000, while this server's last transaction is in an earlier one.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -337,7 +338,8 @@ impl LogReads {
     }
 
     /// Removes and returns the next log read that is ready to start. A read must wait until its first transaction is
-    /// durable on this server, since a quorum of other servers may have committed that transaction sooner.
+    /// durable on this server. Being committed is not enough, because other servers can form the quorum before this one
+    /// has flushed its log.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
         // A read must end at a real log record. Early in an epoch, `durable` can be a zxid with counter 0, such as
         // 0x300000000. Such a zxid has no record, so a read that would end there must wait.

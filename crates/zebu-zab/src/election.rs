@@ -46,9 +46,11 @@ pub struct ElectionTimes {
     /// Delay before a proposal is first resent (`zookeeper.fastleader.minNotificationInterval`).
     pub repeat_ms_min: u64,
     /// Maximum interval between resends of a proposal (`zookeeper.fastleader.maxNotificationInterval`). The interval
-    /// doubles with each resend up to this limit. Java ZooKeeper's limit is a minute, so a server that has been alone
-    /// for a long time is slow to discover others. Servers that cannot vote resend at least once a second, because
-    /// nobody notifies them when an election ends.
+    /// doubles with each resend up to this limit. Java ZooKeeper's limit is a minute, which makes a long-isolated Java
+    /// server slow to find the others.
+    ///
+    /// Regardless of this limit, servers that cannot vote resend at least once a second, because they are not notified
+    /// when an election ends.
     pub repeat_ms_max: u64,
     /// Time to wait for better proposals after a quorum has agreed (`finalizeWait`).
     pub finalize_ms: u64,
@@ -139,8 +141,8 @@ struct Looking {
     /// If no leader is found by this time, this server also asks the observers for the current configuration. Its own
     /// list of voters may be out of date.
     asks_observers_from: Millis,
-    /// The epoch of a leader that this server refuses to join, if any. It refuses when its own log has transactions
-    /// from a later epoch than that leader's.
+    /// The epoch of a leader that this server refuses to join, if any. A leader is refused if its epoch is older than
+    /// that of this server's last transaction.
     older: Option<Epoch>,
     /// Time at which this server's proposal wins if no better one arrives. `None` until a quorum agrees with the
     /// proposal.
@@ -232,8 +234,9 @@ impl Election {
     /// Starts an election.
     pub(crate) fn look(&mut self, standing: Standing, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
         self.state = PeerState::Looking;
-        // To avoid becoming leader, a server can start with an empty vote, which names no candidate. With hierarchical
-        // quorums, an empty vote causes an exception on Java servers, so the server votes for itself as usual.
+        // A server that prefers not to lead normally starts with an empty vote, which names no candidate. With
+        // hierarchical quorums, it votes for itself instead, because an empty vote would make Java servers throw an
+        // exception.
         let may_yield = !standing.is_observer && !self.members.committed().is_hierarchical();
         self.standing = Standing {
             yields: standing.yields && may_yield,
@@ -309,9 +312,9 @@ impl Election {
         self.count(now)
     }
 
-    /// Records that this server has abandoned its leader, which went silent or closed the connection. The next election
-    /// treats that leader as unreachable until it sends a notification. A successful connection is not enough, because
-    /// a frozen server may still accept connections.
+    /// Records that this server has abandoned a leader that went silent or closed the connection. The next election
+    /// treats that leader as unreachable until a notification arrives from it. Being able to connect is not enough,
+    /// because a frozen server may still accept connections.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
     }
@@ -390,9 +393,9 @@ impl Election {
             return None;
         }
         if !self.members.is_known_voter(from) {
-            // The sender is not a known voter. Reply only if it is looking for a leader. If this server is looking too,
-            // reply only once to the same vote. Java ZooKeeper always replies, so two servers that do not recognize
-            // each other as voters can exchange notifications endlessly at full network speed.
+            // The sender is not a known voter, so it gets a reply only if it is looking for a leader. While this server
+            // is also looking, repeats of the same vote are ignored. Otherwise, two servers that do not recognize each
+            // other as voters could reply to each other endlessly at full network speed, as Java servers can.
             if notification.state == PeerState::Looking {
                 match self.looking {
                     Some(_) => self.answer_once(from, notification, out),
@@ -482,9 +485,9 @@ impl Election {
         if !self.members.is_known_voter(leader) {
             return None;
         }
-        // The sender may have voted for this server before this server restarted. If this server has lost data since
-        // then, it must not lead: it could form a quorum with followers that lack the same data. Java ZooKeeper accepts
-        // such votes.
+        // Ignore a vote for this server if the server may have lost data since the vote was cast, for example across a
+        // restart. Otherwise it could become leader and form a quorum with followers that lack the same data. Java
+        // ZooKeeper accepts such votes.
         if leader == self.me && self.may_lack_history_of(&notification.vote) {
             return None;
         }
@@ -495,9 +498,9 @@ impl Election {
         if is_of_this_round {
             looking.received.insert(from, ballot);
         }
-        // Do not join a leader whose epoch is older than that of this server's last transaction. It would truncate this
-        // server's log or keep refusing this server. This situation arises when the leader is about to be replaced, or
-        // when the other servers were restored from a backup.
+        // Do not join a leader whose epoch is older than that of this server's last transaction. Such a leader would
+        // either truncate this server's log or keep rejecting this server. This situation arises when the leader is
+        // about to be replaced, or when the other servers were restored from a backup.
         //
         // `currentEpoch` is not used for this check, because it can come from a leader that failed before establishing
         // its epoch. The next leader may announce a lower epoch at first, and may need this server for a quorum.
@@ -529,7 +532,7 @@ impl Election {
         self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)
     }
 
-    /// Returns whether a quorum agrees with `ballot`, and the leader named in it has itself reported that it is
+    /// Returns whether the leader named in `ballot` has the votes of a quorum and has itself reported that it is
     /// leading. The second condition keeps this server from joining a leader that has failed.
     ///
     /// Only the committed configuration is checked. A proposed configuration may have been lost when its leader failed,
@@ -568,8 +571,8 @@ impl Election {
 
     /// Counts the votes in this round. Returns the election result, if there is one yet.
     fn count(&mut self, now: Millis) -> Option<Decision> {
-        // A server that may have lost its data must not vote. If it is the only voter needed for a quorum, it would
-        // otherwise elect itself.
+        // A server that may have lost its data does not count votes. Otherwise it would elect itself in a configuration
+        // where its own vote is enough for a quorum.
         if self.standing.last_zxid == NO_HISTORY {
             return None;
         }

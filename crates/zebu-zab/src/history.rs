@@ -8,9 +8,9 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::Zxid;
 
-/// The last zxid that a server reports if its history cannot be trusted. Nobody votes for such a server, and every
-/// leader sends it a full snapshot. Its acceptance of a new epoch does not count towards a quorum. Zxid 0 cannot be
-/// used for this, because the leader's in-memory history may begin at 0.
+/// The value that a server reports as its last zxid if its history cannot be trusted. Such a server receives no votes,
+/// is always sent a full snapshot, and does not count towards the quorum for a new epoch. Zero would not work as this
+/// marker, because the leader's in-memory history may begin at zxid 0.
 ///
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
 pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
@@ -160,8 +160,8 @@ impl RecentHistory {
     }
 
     /// Chooses how to synchronize a learner whose last zxid is `peer`. Returns [`SyncPlan::Older`] if the learner needs
-    /// transactions that are no longer in memory. The learner's log is only known to contain transactions after
-    /// `logged_after`, so TRUNC must target one of those.
+    /// transactions that are no longer in memory. TRUNC is chosen only if its target comes after `logged_after`,
+    /// because older transactions may be missing from the learner's log.
     #[must_use]
     pub(crate) fn plan(&self, peer: Zxid, logged_after: Option<Zxid>) -> SyncPlan {
         let last = self.last();
@@ -226,8 +226,8 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether this batch starts right after the zxid `last` and has no gaps. If `last` only marks the start of
-    /// an epoch, it has no log record. The batch may then follow any older record.
+    /// Returns whether this batch starts right after the zxid `last` and has no gaps. A zxid that marks the start of an
+    /// epoch has no log record, so if `last` is such a zxid, any older record may precede the batch.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -328,8 +328,9 @@ mod tests {
         }
     }
 
-    /// A learner's last zxid can mark the start of an epoch, such as 0x300000000. That zxid is not a transaction. So
-    /// the leader must not truncate the learner's log just because its own history lacks the zxid.
+    /// A zxid that marks the start of an epoch, such as 0x300000000, belongs to no transaction and so is absent from
+    /// the leader's log. A learner that reports one as its last zxid must not be asked to truncate its log for that
+    /// reason.
     #[test]
     fn sync_plans_handle_a_last_zxid_at_the_start_of_an_epoch() {
         let older = SyncPlan::Older;
@@ -377,8 +378,9 @@ mod tests {
         );
     }
 
-    /// A Java learner truncates its log after the first record at or beyond the requested zxid. If its log lacks that
-    /// zxid, it keeps one uncommitted transaction. So the leader must send a snapshot instead.
+    /// If the truncation target may be missing from the learner's log, the leader must send a snapshot instead of
+    /// TRUNC. A Java learner that lacks the target cuts its log after the next record, and so keeps one uncommitted
+    /// transaction.
     #[test]
     fn no_log_is_truncated_to_a_zxid_that_it_may_lack() {
         for last in [zxid(0, 0), zxid(1, 0), zxid(1, 7)] {

@@ -144,7 +144,7 @@ pub struct Client {
 pub struct Tally {
     /// Number of sessions that servers reported as expired.
     pub expired: u32,
-    /// Sessions that the client abandoned without closing, and when. They are left to expire.
+    /// Sessions that the client left to expire instead of closing them, each with the time it was abandoned.
     pub abandoned: Vec<(Ticket, Instant)>,
     /// Descriptions of protocol violations: an undecodable reply, a reply to the wrong request, or the loss of a
     /// session that should still exist.
@@ -488,8 +488,8 @@ impl Client {
         ));
     }
 
-    /// Decides whether a read should also set a watch. A watch is set on a random subset of reads and on reads of the
-    /// configuration node, but never if the client already has that watch.
+    /// Decides whether a read should also set a watch. Reads of the configuration node always set one, and other reads
+    /// do so at random. A watch that the client already has is never set again.
     fn choose_watch(&mut self, request: &Request) -> bool {
         let count = self.data_watches.len() + self.child_watches.len();
         let is_free = match request {

@@ -21,8 +21,8 @@ use crate::random::Random;
 use client::{Client, Habits, Shared, Tally};
 use worker::{EPHEMERALS, FLEETING, LOCK, LOCKED, OWN, REGISTERS, USERS, Worker};
 
-/// System properties that enable all the node types the clients create, and make servers check for expired nodes twice
-/// a second.
+/// System properties for the servers under test. They enable every node type that the clients create, and make the
+/// servers check for expired nodes twice a second.
 pub const PROPERTIES: [(&str, &str); 2] = [
     ("zookeeper.extendedTypesEnabled", "true"),
     ("znode.container.checkIntervalMs", "500"),
@@ -208,10 +208,11 @@ impl Load {
         complaints.map(violation).collect()
     }
 
-    /// Ends the test run. The first `open` clients keep their sessions, and all other sessions are closed. Then waits
-    /// for the servers to delete ephemeral, TTL and container nodes, and reads each server's entire tree. Returns the
-    /// ids of the sessions left open, plus a violation for each node that should have been deleted and each session
-    /// that should have expired.
+    /// Ends the test run. Closes all sessions except those of the first `open` clients, waits for the servers to delete
+    /// ephemeral, TTL and container nodes, and reads each server's entire tree.
+    ///
+    /// Returns the ids of the sessions left open, plus a violation for each node that should have been deleted and each
+    /// session that should have expired.
     ///
     /// # Errors
     /// If a server does not reply.
@@ -347,8 +348,8 @@ fn set_quota(servers: &[(u8, SocketAddr)]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a server has deleted closed sessions' ephemeral nodes, expired TTL nodes, and empty containers. Returns
-/// the paths of nodes that still exist at the deadline.
+/// Waits until a server has deleted expired TTL nodes, empty containers, and the ephemeral nodes of closed sessions.
+/// Returns the paths of any such nodes that still exist at the deadline.
 fn wait_for_rest(reader: &mut Client, open: &[Worker], deadline: Instant) -> Result<Vec<String>> {
     loop {
         let mut left = Vec::new();

@@ -66,8 +66,7 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the current session. The next two fields track this session's nodes, and are reset when the session
-    /// changes.
+    /// Id of the current session. When it changes, the per-session fields `ephemerals` and `litters` are reset.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock queue.
@@ -306,8 +305,8 @@ impl Worker {
         }
     }
 
-    /// Returns a multi that writes to the node at `path`. One time in three, it requires an impossible version, so it
-    /// must fail and change nothing. Otherwise, it usually succeeds.
+    /// Returns a multi that writes to the node at `path`. One in three of these multis specifies an impossible version,
+    /// and so must fail without changing anything. The others usually succeed.
     fn own_multi(&mut self, path: String) -> Request {
         let mut child = self.create(&path, Mode::Persistent, "");
         let fails = self.client.random.once_in(3);

@@ -20,8 +20,8 @@ use super::fetch::{self, Answer};
 use super::{List, block_on};
 use crate::plain_form;
 
-/// Maximum number of revocation list URLs (distribution points) to track. URLs are taken from the key store and the
-/// trust store, and from peers' certificates only if a trusted CA issued them.
+/// Maximum number of revocation list URLs (distribution points) to track. The URLs come from the key store, the trust
+/// store, and peer certificates issued by a trusted CA.
 const POINTS_MAX: usize = 32;
 /// Maximum number of CA certificates kept for verifying the signatures on downloaded revocation lists.
 const AUTHORITIES_MAX: usize = 1024;
@@ -86,7 +86,7 @@ impl Points {
     }
 
     fn add_authority(&self, certificate: &CertificateDer<'_>) {
-        // Skip X.509 version 1 certificates too, because the TLS library cannot use them to verify signatures.
+        // Keep only CA certificates that the TLS library can use to verify signatures, which rules out X.509 version 1.
         if !plain_form::may_issue(certificate) || EndEntityCert::try_from(certificate).is_err() {
             return;
         }

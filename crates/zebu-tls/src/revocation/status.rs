@@ -47,8 +47,8 @@ impl CertificateId {
         })
     }
 
-    /// Returns whether both ids identify the same certificate. Ignores the algorithm, because responders may encode its
-    /// name differently.
+    /// Returns whether both ids identify the same certificate. Ignores the hash algorithm field, because a responder
+    /// may encode it differently than the request did.
     fn is_same(&self, other: &Self) -> bool {
         (&self.issuer_name, &self.issuer_key, &self.serial) == (&other.issuer_name, &other.issuer_key, &other.serial)
     }

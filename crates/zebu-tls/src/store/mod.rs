@@ -31,7 +31,7 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 pub struct KeyMaterial {
     /// The private key.
     pub key: PrivateKeyDer<'static>,
-    /// The key's certificate, followed by its issuer's certificate, and so on, as far as the store contains them.
+    /// The key's certificate, followed by as much of its issuer chain as the store contains.
     pub chain: Vec<CertificateDer<'static>>,
     /// Validity period of the key's certificate.
     pub validity: Validity,

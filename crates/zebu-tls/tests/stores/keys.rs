@@ -214,8 +214,7 @@ fn truncated_stores_are_named() {
     for name in ["keytool.p12", "openssl.p12", "keytool.jks", "any-order.pem"] {
         let bytes = fs::read(path(name)).unwrap();
         for length in [bytes.len() - 1, bytes.len() / 2, bytes.len() / 3] {
-            // Removing the last byte of a PEM file only removes its final line break, which leaves it valid. So remove
-            // more.
+            // Cut more from the PEM file, because it would still be valid if it lost only its final line break.
             let length = if name == "any-order.pem" { length - 20 } else { length };
             let cut = folder.path().join(name);
             fs::write(&cut, &bytes[..length]).unwrap();

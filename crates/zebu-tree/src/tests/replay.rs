@@ -89,8 +89,8 @@ fn nodes_that_stop_java_servers_are_neither_created_nor_deleted() {
     let path = "/zookeeper/zookeeper_limits";
     let refused = error(ErrorCode::BadArguments);
     assert_eq!(bench.run(&create(path, CreateMode::Persistent)), refused);
-    // A Java leader would not refuse this create, so add the node by forging a transaction. Zebu must then refuse to
-    // delete the node, because the delete would crash all Java servers.
+    // Forge the transaction that a Java leader would have produced, because Java accepts this create. Zebu must then
+    // refuse to delete the node, since the delete would crash all Java servers.
     let mut made = bench.prepare(&create("/zookeeper/other", CreateMode::Persistent));
     if let Txn::Create(txn) = &mut made.txn {
         txn.path = path.into();
@@ -192,8 +192,8 @@ fn name_that_begins_like_quota_is_not_a_quota() {
     assert_eq!(stats.data().as_bytes(), b"data");
 }
 
-/// The close-session transaction does not list the session's nodes. Replaying it must not delete a node that was later
-/// recreated and no longer belongs to the session.
+/// Replaying an ephemeral node's creation and its session's close must not lose a node that was later created at the
+/// same path. In this test, the close-session transaction does not list the session's nodes.
 #[test]
 fn create_replayed_onto_a_recreated_node_resets_it() {
     let mut bench = Bench::new(Settings {

@@ -95,8 +95,8 @@ fn long_acl_can_be_checked_as_often_as_a_request_can_name_it() {
     }
 }
 
-/// Regression test: the server replaced each `auth` entry in an ACL with all of the client's identities. With 45,000
-/// entries and 600 identities, a single request could create an ACL with 27 million entries.
+/// Regression test: the expansion of `auth` entries used to be unlimited. Each one expands to all of the client's
+/// identities, so with 45,000 entries and 600 identities, a single request could create an ACL with 27 million entries.
 #[test]
 fn request_with_too_many_auth_entries_is_refused_before_it_grows() {
     let mut bench = Bench::new(Settings::default());
@@ -259,8 +259,8 @@ fn reconfiguration_is_refused_by_the_tree() {
     assert_eq!(bench.run(&request), error(ErrorCode::Unimplemented));
 }
 
-/// If a createTTL request has the flags for a different node type and a TTL of −1, Java ZooKeeper accepts it but then
-/// fails to apply the transaction.
+/// A createTTL request must be refused if its flags specify a node type without a TTL. Java ZooKeeper accepts such a
+/// request if the TTL is −1, but then fails to apply the transaction.
 #[test]
 fn only_ttl_nodes_get_a_time_to_live() {
     for mode in [

@@ -154,7 +154,7 @@ fn restored_tree_matches_the_snapshot() {
                 None => assert_eq!(node.stored.cversion, wanted, "{path}"),
             }
         }
-        // An ephemeral node whose session still exists is kept if its parent is kept.
+        // An ephemeral node survives the restore if all its ancestors do, unless a snapshot node replaces it.
         let is_same = |path: &str| {
             let owner = |node: &NodeDump| settings.owner_rules.owner(node.stored.ephemeral_owner);
             matches!((old.get(path), new.get(path)), (Some(old), Some(new)) if owner(old) == owner(new))
@@ -328,8 +328,8 @@ fn ttl_nodes_are_restored_by_a_server_that_does_not_know_them() {
     assert_eq!(server.tree.hidden_ttl_nodes(), 2);
     assert!(server.tree.node("/ttl/child").is_some());
     assert!(server.tree.node("/ephemeral").is_none());
-    // A second restore must find nothing to change. A node's TTL is encoded in its `ephemeralOwner` field. The server
-    // encodes both TTLs differently from the snapshot, but that must not count as a difference.
+    // A second restore must find nothing to change. The server and the snapshot encode the same TTLs differently in
+    // `ephemeralOwner`, but that must not count as a difference.
     assert!(server.restore(wanted(), &mut Random::new(1)).is_empty());
 }
 

@@ -144,8 +144,8 @@ fn servers_without_a_vote_are_answered_but_not_counted() {
 }
 
 /// Regression test for a deadlock found by the simulator. Server 4 was added as a voter by a configuration change that
-/// may not have been committed. No server had a longer history, so server 4 received votes. But the servers that had
-/// not seen the change rejected those votes, and no leader was ever elected.
+/// may not have been committed. It had the longest history, so some servers voted for it. Those that had not seen the
+/// change rejected these votes, and no leader was ever elected.
 #[test]
 fn a_voter_of_an_uncommitted_change_can_be_elected() {
     let mut next = QuorumConfig::clone(members().committed());
@@ -219,7 +219,8 @@ fn answers_are_not_answered() {
     assert_eq!(out.len(), 1, "{out:?}");
 }
 
-/// All the voters in a server's outdated configuration may have left the ensemble long ago.
+/// A server that finds no leader also asks the observers for the current configuration, because all the voters it knows
+/// may have left the ensemble.
 #[test]
 fn observers_are_asked_when_the_voters_do_not_elect_a_leader() {
     let mut config = QuorumConfig::clone(members().committed());

@@ -7,9 +7,9 @@ use crate::history::NO_HISTORY;
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
-/// When a new leader chooses its epoch, it ignores configurations from epochs above this limit. Such an epoch must be
-/// an operator error, such as a wrong version in a file name. Even with an election every second, reaching the limit
-/// would take 34 years.
+/// When a new leader chooses its epoch, it ignores configurations from epochs above this limit. Such an epoch can only
+/// come from an operator error, such as a wrong version in a file name: even with an election every second, reaching
+/// the limit would take 34 years.
 const CONFIG_EPOCH_MAX: Epoch = Epoch(1 << 30);
 
 /// Returns the lowest epoch that a new leader may use. It is higher than `accepted`, the last epoch that the leader
@@ -109,13 +109,13 @@ impl Leader {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }
 
-    /// Returns whether the voter `sid` may have data from a later epoch than this established leader's. If so, the
-    /// leader rejects the voter but does not step down. The voter could win the resulting election and overwrite
-    /// transactions that this leader has committed.
+    /// Returns whether this leader is established and the voter `sid` may have data from a later epoch. In that case,
+    /// the leader rejects the voter but keeps leading. If the leader stepped down, the voter could win the next
+    /// election and overwrite committed transactions.
     ///
-    /// Staying in the leader role is correct whatever the cause. If a newer leader exists, this leader will soon lose
-    /// its quorum anyway. If the other servers were wiped or restored from a backup, electing the voter would bring the
-    /// discarded data back.
+    /// Continuing to lead is correct wherever the later epoch came from. If a newer leader exists, this leader will
+    /// soon lose its quorum anyway. If the other servers were wiped or restored from a backup, electing the voter would
+    /// bring the discarded data back.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -123,9 +123,9 @@ impl Leader {
 
     pub(super) fn discover(&mut self, now: Millis, out: &mut Effects) {
         let known = self.count_all(|learner| learner.stage == Stage::Known);
-        // Require a quorum of every configuration. Java ZooKeeper requires only a quorum of the committed
-        // configuration. That lets two leaders begin the same epoch, one under the old configuration and the other
-        // under the new.
+        // Require a quorum in every configuration. Otherwise two leaders could begin the same epoch, one under the old
+        // configuration and the other under the new. This can happen in Java ZooKeeper, which checks only the committed
+        // configuration.
         if self.has_quorums(|sid| known.contains(&sid)) {
             if self.is_survivor() {
                 self.epoch = self.survivors_epoch();
@@ -185,7 +185,7 @@ impl Leader {
             if self.phase == Phase::Promises
                 && (current_epoch, last_zxid) > (self.own.current_epoch, self.own.last_zxid)
             {
-                // Refuse the learner, because its history is longer than the leader's and would be truncated.
+                // Refuse the learner, because its history is longer than the leader's and would otherwise be truncated.
                 //
                 // Source: `Leader.waitForEpochAck`.
                 self.close(id, "the learner has a longer history than the leader", out);
@@ -212,10 +212,10 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// Normally it must, so that the voter can be elected instead. That does not help with two kinds of voter. A
-    /// zero-weight voter cannot lead, so the next election would have the same result. A voter that is only in an
-    /// uncommitted configuration may have transactions that can no longer be committed. This server steps down for such
-    /// voters only if it needs their votes for a quorum.
+    /// Normally the server steps down so that the voter can be elected instead. For two kinds of voter, it does so only
+    /// if there is no quorum without them. The first is a zero-weight voter: it cannot lead, so a new election would
+    /// have the same result. The second is a voter that appears only in an uncommitted configuration: it may hold
+    /// transactions that can no longer be committed.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

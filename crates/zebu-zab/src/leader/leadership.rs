@@ -6,10 +6,10 @@ use super::*;
 impl Leader {
     // Stepping down.
 
-    /// Hands over leadership. The leader stops as soon as all proposals are committed and every follower has them, or
-    /// otherwise after about one tick. All followers then have the same history, and no client is left with an unknown
-    /// result. The followers see their connections close at the same time, so they start the next election together and
-    /// decide it in the first round.
+    /// Hands over leadership. The leader waits up to about one tick for all proposals to be committed and to reach
+    /// every follower, and then stops. If the wait succeeds, all followers have the same history, and no client is left
+    /// with an unknown result. The followers see their connections close at the same time, so they start the next
+    /// election together and decide it in the first round.
     ///
     /// The driver should stop proposing transactions ([`Leader::is_handing_over`]). Any further proposals are committed
     /// if time permits. A leader also hands over automatically when its zxid counter is about to overflow.
@@ -97,8 +97,8 @@ impl Leader {
         let (round, zxid) = (self.round, self.last_proposed);
         for (id, learner) in &mut self.learners {
             if learner.is_synced() && is_asked(learner) {
-                // Expect a reply only once the epoch is established, because learners do not answer pings before they
-                // receive UPTODATE. Earlier pings only tell them that the leader is still running.
+                // Do not expect a reply until the epoch is established, because learners do not answer pings before
+                // they receive UPTODATE. Until then, pings just show that the leader is still running.
                 if self.phase == Phase::Broadcast {
                     learner.pings.push_back(round);
                 }

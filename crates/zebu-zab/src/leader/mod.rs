@@ -64,8 +64,8 @@ pub enum LeaderEffect {
     SaveCurrentEpoch(Epoch),
     /// Send a message to a learner.
     Send(LearnerId, LeaderMessage<Bytes>),
-    /// Send one message to several learners. The ids are in ascending order. With many observers, this is much cheaper
-    /// than a separate `Send` for each learner, because every `Send` holds its own reference to the transaction.
+    /// Send one message to several learners, whose ids are in ascending order. With many observers, this is much
+    /// cheaper than one `Send` per learner, because each `Send` would need its own reference to the transaction.
     SendToEach(Arc<[LearnerId]>, LeaderMessage<Bytes>),
     /// Send SNAP and the tree with all transactions applied so far. Hold back later messages to this learner until the
     /// tree has been sent.
@@ -109,10 +109,9 @@ enum Stage {
     /// The learner has accepted the epoch and is waiting for the leader to synchronize it.
     Promised {
         last_zxid: Zxid,
-        /// Whether this learner counts towards the quorum that must accept the new epoch. A learner that had accepted
-        /// the same epoch before connecting does not count, because it may have accepted it from another leader. A
-        /// learner that has lost its data does not count either. It may have accepted this epoch or a later one, and
-        /// then forgotten it.
+        /// Whether this learner counts towards the quorum that must accept the new epoch. False if the learner had
+        /// accepted the same epoch before connecting, because that epoch may have come from another leader. Also false
+        /// if the learner has lost its data, because it may have forgotten accepting this epoch or a later one.
         ///
         /// Source: `Leader.waitForEpochAck`.
         is_promise: bool,
@@ -325,7 +324,7 @@ impl Leader {
         }
     }
 
-    /// Injects a fault: the leader accepts voters that have accepted a later epoch.
+    /// Injects a fault: the leader lets a voter join even if that voter has accepted a later epoch.
     #[cfg(feature = "faults")]
     pub(crate) const fn ignore_later_epochs(&mut self) {
         self.ignores_later_epochs = true;
@@ -450,9 +449,9 @@ impl Leader {
         {
             learner.deadline = now.plus(patience_ms);
             if self.phase == Phase::History && !learner.is_observer {
-                // Also restart the leader's own timeout for synchronizing a quorum (`initLimit`), because the quorum
-                // may depend on this learner. Otherwise the leader could step down in the middle of the transfer, which
-                // would then have to start over.
+                // Restart the leader's own timeout for synchronizing a quorum (`initLimit`), because the quorum may
+                // need this learner. Otherwise the leader could step down during the snapshot transfer, which would
+                // then have to start over.
                 self.phase_began = now;
             }
         }

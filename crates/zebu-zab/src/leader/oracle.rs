@@ -36,11 +36,11 @@ impl Leader {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether this leader may leave the voter `other` out of its quorums, assuming that the oracle allows it
-    /// to lead alone. Once `other` has synchronized with this leader, the answer is no.
+    /// Returns whether this leader may leave the voter `other` out of its quorums, given the oracle's permission to
+    /// lead alone. This is allowed only while `other` is not synchronized with the leader.
     ///
-    /// If `other` voted for this leader, the answer is also no until the epoch is established. `other` may have
-    /// transactions that the leader lacks, so the leader must hear from it first. Java ZooKeeper does not wait, and can
+    /// If `other` voted for this leader, it cannot be left out until the epoch is established. It may have transactions
+    /// that the leader lacks, so the leader must first compare the two histories. Java ZooKeeper does not wait, and can
     /// lose those transactions.
     fn may_decide_without(&self, other: Sid) -> bool {
         let may_begin = self.is_elected_alone || self.phase == Phase::Broadcast;

@@ -47,7 +47,7 @@ impl Leader {
     }
 
     /// Returns the members that are not connected to this leader, so that the caller can send them the current
-    /// configuration. Does so at most once per `syncLimit`; other calls return an empty list.
+    /// configuration. The members are returned at most once per `syncLimit`; calls in between return an empty list.
     ///
     /// A server that missed some configuration changes may know only voters that have since left the ensemble. It
     /// cannot find the leader by itself, so the leader must contact it. Java leaders do not, so such a server never
