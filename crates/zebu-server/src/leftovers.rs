@@ -79,10 +79,10 @@ fn return_memory_later() {
 /// Makes the allocator release unused memory to the operating system now, on the calling thread. Recently freed memory
 /// is not released.
 ///
-/// Releasing memory takes up to 70 ms per gigabyte. mimalloc postpones it when a thread frees blocks that another
-/// thread allocated. The cost then falls on the next thread that empties one of its own allocator pages, which is often
-/// the node thread. This function triggers the release on purpose, by allocating and freeing a block large enough to
-/// occupy a whole page.
+/// This keeps the cost of the release, up to 70 ms per gigabyte, off the node thread. When one thread frees blocks that
+/// another allocated, mimalloc postpones the release until some thread empties one of its own allocator pages. That
+/// would often be the node thread. This function empties a page on purpose, by allocating and freeing a block large
+/// enough to fill one.
 fn return_memory() {
     drop(black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

@@ -73,8 +73,7 @@ pub(crate) struct Limits {
     /// Total size of the node data that unsent replies reference in the tree instead of copying. This data costs extra
     /// memory only if the node changes before the reply is sent.
     shared_bytes: AtomicUsize,
-    /// Size of the old node data that is no longer in the tree but is kept in memory by unsent replies, as last
-    /// measured.
+    /// Size of the overwritten or deleted node data that unsent replies still keep in memory. Measured periodically.
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
@@ -167,7 +166,8 @@ impl Limits {
         }
     }
 
-    /// If connections are using too much memory, waits up to `stall` for some to be released.
+    /// If the requests in flight have reached a server-wide hard limit on their number or size, waits for some of them
+    /// to complete. Waits no longer than `stall`.
     pub(crate) async fn below_hard_bound(&self) {
         let _waiter = Waiter::new(&self.waiters);
         let notified = self.below.notified();
@@ -390,8 +390,7 @@ impl LargeRequests {
         bytes <= self.threshold || self.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.bytes_max
     }
 
-    /// Creates a tracker for one new connection. It records how many bytes of the server-wide budget for large requests
-    /// that connection is using.
+    /// Creates the tracker for a new connection's share of the server-wide memory budget for large requests.
     pub(crate) fn share(&self) -> LargeShare {
         LargeShare {
             threshold: self.threshold,

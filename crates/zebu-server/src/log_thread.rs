@@ -62,8 +62,8 @@ impl Log {
         }
     }
 
-    /// Starts a new log file with the next transaction. Must not be called while a batch of transactions is being
-    /// written.
+    /// Rolls the log, so that the next transaction goes into a new file. Must not be called while a batch of
+    /// transactions is being written.
     pub(crate) fn roll(&self) -> bool {
         let rolled = self.writer.lock().as_mut().map_or(Ok(()), LogWriter::roll);
         match rolled {

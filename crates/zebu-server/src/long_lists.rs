@@ -11,8 +11,8 @@ use zebu_node::Listing;
 use zebu_proto::Millis;
 
 /// Maximum number of tree entries to scan for children before releasing the tree lock. One scan takes a few hundred
-/// microseconds. Each connection that is reading a long child list adds this much latency for the other clients on its
-/// thread.
+/// microseconds. Each connection that is reading a long child list delays the other clients on the same thread by the
+/// duration of one scan.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

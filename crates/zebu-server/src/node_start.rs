@@ -60,8 +60,8 @@ impl StartingAlone {
         let ((report, prepared), (host, given)) = (channel(), channel::<ServerHost>());
         let of_thread = shared.clone();
         let thread = guarded(shared, "zebu-node", move || {
-            // Sync the directories last. Syncing the initial snapshot usually makes them durable as a side effect, which
-            // leaves little work for their own sync.
+            // Sync the directories last, when it is cheapest: syncing the initial snapshot has usually flushed the
+            // directory changes to disk already.
             let result = prepare_disk(&of_thread, needs_snapshot).and_then(|()| dirs.sync());
             let is_prepared = result.is_ok();
             // Sending fails only if startup has already failed for another reason.

@@ -30,8 +30,8 @@ const PAUSE_MS: u64 = 1000;
 const PAUSE_MS_MIN: u64 = 10;
 /// How long a stopping leader waits for accepted transactions to be committed, in milliseconds.
 const HANDOVER_MS_MAX: u64 = 1000;
-/// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, every
-/// transaction detects the mismatch again.
+/// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, the mismatch
+/// is detected again after every transaction, which would otherwise flood the log.
 const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
 
 /// Connects the node thread's event loop to the server logic, which manages sessions and turns writes into
@@ -110,8 +110,8 @@ struct Seat<D> {
     driver: Option<D>,
     /// The time at which the sleeping node thread will wake up if no event arrives.
     asleep_until: Millis,
-    /// Other threads can handle an event directly while the node thread sleeps. This flag is set if one of them fails
-    /// or panics while doing so. No further events may be handled after that.
+    /// Set if another thread failed or panicked while handling an event on behalf of the sleeping node thread. Once
+    /// this flag is set, no further events may be handled.
     has_failed: bool,
 }
 
@@ -146,7 +146,8 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns the deadline for the event loop's next iteration, which must run even if no event arrives.
+/// Returns the time at which the event loop must wake up if no event arrives. If replies are waiting to be written,
+/// returns 0 so that the loop does not sleep.
 fn next_step(driver: &mut impl Driver) -> Millis {
     match driver.host().replies.has_more() {
         true => Millis(0),
@@ -159,9 +160,9 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
-        // Handle the event here only if the node thread is asleep. Holding the lock does not prove that: the node
-        // thread may have dequeued earlier events and be about to take the lock. If a timer has expired, also leave the
-        // event to the node thread, which reads all pending events before it acts on a timer.
+        // To keep events in order, handle this one here only if the node thread is asleep. Holding the lock is not
+        // enough: the node thread may have dequeued earlier events and be about to take the lock. If a timer has
+        // expired, leave the event to the node thread, which reads all pending events before it acts on a timer.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
@@ -357,9 +358,9 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Count the time that this thread spent waiting for the disk toward session timeouts. Otherwise, a slow
-            // disk would keep the sessions of dead clients alive forever. Leave out any time during which the
-            // client-serving threads were stalled too.
+            // This thread's disk waits count toward session timeouts. Otherwise, a slow disk would keep the sessions of
+            // dead clients alive forever. Exclude any time during which the connection threads were stalled too,
+            // because no client could reach the server then.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
@@ -398,9 +399,8 @@ pub(crate) struct ServerHost {
     pub(crate) replies: Replies,
     pub(crate) times: NodeTimes,
     pub(crate) restore_steps: RestoreSteps,
-    /// Whether the node thread always hands log writes to the log thread, instead of sometimes writing them itself.
-    /// This is set in an ensemble. The other servers can form a quorum without this server's disk, so the node thread
-    /// should not block on that disk.
+    /// Whether the node thread leaves all log writes to the log thread. Set in an ensemble, where the other servers can
+    /// form a quorum on their own, so the node thread should not block on the local disk.
     log_is_elsewhere: bool,
     /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
     disk_time: Duration,
@@ -521,7 +521,8 @@ impl Host for ServerHost {
     /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
     /// which saves two thread switches. Otherwise, the batch is handed to the log thread, which writes it in parallel.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
-        // After a snapshot, the log continues in a new file. At this point, no thread is writing to the current file.
+        // Start a new log file if this batch is the first after a snapshot. Switching files is safe here, because no
+        // thread is writing to the log.
         let first = batch.records().next().map(|(zxid, _)| zxid);
         if first.is_some_and(|first| self.snapshots.rolls.take_due(first)) && !self.log.roll() {
             return Err(Stopped);

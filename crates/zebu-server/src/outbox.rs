@@ -47,8 +47,8 @@ pub(crate) struct Queue {
     /// Number of unsent bytes that are currently counted toward the memory limits. Data shared with the tree is not
     /// included.
     counted: usize,
-    /// Number of unsent bytes of node data that this queue shares with the tree. This is the amount currently included
-    /// in the server-wide total, so it may lag the queue's contents.
+    /// This queue's contribution, in bytes, to the server-wide total of unsent node data that is shared with the tree.
+    /// May lag the queue's actual contents.
     counted_shared: usize,
     /// Number of bytes that [`Outbox::push`] has copied into the queue since the queue was last empty.
     pushed: usize,
@@ -198,11 +198,11 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Queues a watch event or a reply from the node thread. Returns the backlog: the number of bytes that this method
-    /// has queued and that are still unsent. The backlog grows if the client stops reading, and the caller closes the
-    /// connection when it gets too large.
+    /// Queues a watch event or a reply from the node thread. Returns the backlog: the number of unsent bytes queued by
+    /// calls to this method. The backlog grows if the client stops reading, and the caller disconnects a client whose
+    /// backlog is too large.
     ///
-    /// Node data that is shared with the tree does not count. Neither do replies that were queued by other means, so a
+    /// The backlog excludes node data shared with the tree. It also excludes replies queued by other means, so that a
     /// client is not disconnected just for reading one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
@@ -478,7 +478,7 @@ mod tests {
         let mut queue = outbox.lock();
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 10);
         // Put a 1000-byte reply between two 10-byte watch events. The client asked for the reply, so only the 20 bytes
-        // of the events count against it.
+        // of events count toward the client's backlog.
         queue.rope.put(&[0; 1000]);
         assert_eq!(outbox.push(&mut queue, &limits, |rope| rope.put(&[0; 10])), 20);
         while queue.rope.take_chunk().is_some() {}

@@ -56,8 +56,7 @@ pub(crate) struct Replies {
     unanswered: u64,
     read_latency: Run,
     /// Latency samples for the metric `read_commitproc_time_ms`, which covers reads that had to wait for an earlier
-    /// request. The samples equal those in `read_latency`, because a read goes to the node thread only if it has to
-    /// wait. Other reads are answered by the connection's own thread.
+    /// request. Only such reads reach the node thread, so this field and `read_latency` receive the same samples.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -80,8 +79,8 @@ impl Outputs<ConnHandle> for Replies {
         self.count_event();
         let mut queue = conn.outbox.lock();
         if queue.is_over || conn.closing() == Some(Close::Now) {
-            // The connection is closing, and an earlier request may stay unanswered. The client must not receive
-            // replies to later requests, so drop this one.
+            // Drop this reply, because the connection is closing. An earlier request may have gone unanswered, and the
+            // client must not see a gap in the sequence of replies.
             self.sent_bytes = 0;
             return;
         }
@@ -142,8 +141,8 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
-        // Count the handshake response as sent right away. `write_out` would be too late: the task that serves this
-        // connection may wake up and send the response first.
+        // Count the handshake response as sent right away. Counting it in `write_out` would be too late: the
+        // connection's task may wake up and send the response before `write_out` runs.
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
@@ -203,9 +202,8 @@ impl Replies {
     /// Looks at an event before the node handles it, to collect data for the statistics and the slow-request log.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // Refresh `last_zxid`, because it is recorded in the connection's statistics when the session is created.
-            // Normally, the transaction that creates the session refreshes it, but a local session has no such
-            // transaction.
+            // A new session copies `last_zxid` into its connection's statistics, so bring the value up to date. The
+            // transaction that creates a session normally does this, but a local session has no such transaction.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {

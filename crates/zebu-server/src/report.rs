@@ -1,8 +1,10 @@
 //! Responds to `kill -3` with a diagnostic report, for use when a server appears to be stuck.
 //!
-//! The report goes to the log. This module logs nothing else, so a log filter can safely enable it by name. The
-//! reporting thread may be the only one still running, so it depends on no other thread or disk, and waits only briefly
-//! for each lock. If a lock cannot be acquired, the report shows `held` instead of the value.
+//! The report goes to the log. This module logs nothing else, so enabling the module in a log filter adds no noise.
+//!
+//! The report must work even if all other threads are stuck. The reporting thread therefore does not depend on other
+//! threads or on the disk, and waits only briefly for each lock. If a lock cannot be acquired, the report shows `held`
+//! instead of the value that the lock protects.
 
 use std::fmt::Display;
 use std::sync::atomic::Ordering;

@@ -59,8 +59,8 @@ pub(crate) type Handled = (usize, Flow);
 /// Per-connection request state, kept between socket reads.
 #[derive(Default)]
 pub(crate) struct Requests {
-    /// Whether the connection is waiting for other connections' requests to complete. This happens when the server has
-    /// reached a server-wide limit, and this connection has no requests in flight.
+    /// Whether this connection is blocked by a server-wide limit while it has no requests of its own in flight. It then
+    /// has to wait for other connections' requests to complete.
     waits_for_others: bool,
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
     waits_for_room: Option<usize>,
@@ -192,8 +192,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Keep reading until one complete request has arrived, even though the server is throttling. The server can
-            // reject requests that wait too long, and it can start timing a request only once the request is complete.
+            // Despite the throttling, keep reading until one complete request has arrived. Only then can the server
+            // start timing the request's wait, in order to reject the request if the wait gets too long.
             return None;
         }
         self.submit();
@@ -318,8 +318,8 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // Close the connection if the server has no leader. Also close it if it was opened before the current leader
-        // was elected, because it has lost its watches.
+        // Do not answer reads if the server has no leader or the connection is closing. In particular, a connection
+        // opened before the last election has lost its watches and must be closed.
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
@@ -379,9 +379,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // A long child list takes extra memory, unlike node data, so the whole reply counts toward the memory
-                // limit. Several replies might share one list. Do not rely on that, because the children can change
-                // between replies.
+                // Unlike node data, a long child list takes extra memory, so count the whole reply toward the memory
+                // limit. Assume that each reply has its own list: replies can share a list only as long as the children
+                // do not change.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };

@@ -85,9 +85,9 @@ impl Server {
             );
         }
         // Open the client ports before reading the data, so that startup fails if another server is still running here
-        // with the same configuration. A directory lock is not enough, because a Java server does not take one. Without
-        // this check, recovery would mistake the record that the other server is writing for an incomplete one, and
-        // remove it.
+        // with the same configuration. Otherwise, recovery could find a log record that the other server is still
+        // writing, and remove it as incomplete. The directory lock alone does not prevent this, because Java servers do
+        // not take the lock.
         let ports = ClientPorts::open(&config, tls)?;
         let addresses = ports.addresses()?;
         let recent_count = match config.is_distributed() {
@@ -264,7 +264,7 @@ impl Server {
     /// Waits until the server has stopped.
     ///
     /// # Errors
-    /// The error that stopped the server, unless it stopped on request.
+    /// If the server stopped because of a fatal error.
     pub fn wait(&self) -> Result<(), Fatal> {
         for thread in self.threads.lock().drain(..) {
             // Ignore a panic here, because `guarded` has already reported it.

@@ -39,11 +39,11 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// A snapshot is never postponed for more log growth than 1/8 of the free space on the log's disk. This constant is the
-/// divisor. It applies only if the log has its own disk.
+/// Keeps the log from filling its disk. Applies only if the log has a disk of its own.
 ///
-/// Normally, the larger the tree, the more the log must grow before the next snapshot. Without this cap, the log could
-/// fill its disk, because a log file can be deleted only after several newer snapshots exist.
+/// The larger the tree, the more the log must grow before the next snapshot is taken. But a log file can be deleted
+/// only after several newer snapshots exist. The required growth is therefore capped at the disk's free space divided
+/// by this constant.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -148,16 +148,17 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// The next snapshot is due when the server's running total of transactions exceeds this value. After each
-    /// snapshot, the value is set to the current total plus 50 to 100% of `snapCount`. The log must also have grown
-    /// enough: see `growth`.
+    /// Threshold for the running total of transactions. Exceeding it triggers a snapshot, provided that the log has
+    /// grown enough (see `growth`). After each snapshot, the threshold is set to the current total plus 50 to 100% of
+    /// `snapCount`.
     txns: u64,
-    /// The next snapshot is also due when the running total of logged bytes exceeds this value. It is set like `txns`,
-    /// but from `snapSizeLimitInKb`. The `growth` condition applies here too.
+    /// Threshold for the running total of logged bytes. Exceeding it triggers a snapshot, provided that the log has
+    /// grown enough (see `growth`). After each snapshot, the threshold is set to the current total plus 50 to 100% of
+    /// `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// Postpones the next snapshot until the log has grown enough. `(start, percent)` means that the log must grow by
-    /// about `percent` percent of the tree size, counting from `start`. `start` is the running total of logged bytes at
-    /// the last snapshot. The field is `None` after startup, when that total is unknown.
+    /// How much the log must grow before the next snapshot, as `(start, percent)`. `start` is the running total of
+    /// logged bytes at the last snapshot, and `percent` is the approximate growth required, relative to the tree size.
+    /// `None` after startup, when `start` is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -253,14 +254,14 @@ impl Snapshots {
         }
     }
 
-    /// Abandons all unfinished snapshots, because the log will never contain their last transactions. Returns
-    /// immediately.
+    /// Abandons all unfinished snapshots without waiting for the snapshot thread. Called when the tree contains
+    /// transactions that will never reach the log.
     pub(crate) fn give_up(&self) {
         self.work.abandon();
     }
 
-    /// Abandons all unfinished snapshots, because their transactions may be rolled back. Returns once no snapshot is
-    /// being written.
+    /// Abandons all unfinished snapshots, and waits for the snapshot thread to stop writing. Called when transactions
+    /// in those snapshots may be rolled back.
     pub(crate) fn abandon(&self) {
         self.work.abandon();
         drop(self.work.writing.lock());

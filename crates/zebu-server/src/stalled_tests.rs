@@ -312,8 +312,8 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
 }
 
 /// Large `getChildren` replies must be built on the connection's own thread, which can wait for the client to read
-/// them. The node thread cannot wait. It would have to disconnect a client that pipelines a write and 64 MiB worth of
-/// `getChildren` requests.
+/// them. The node thread cannot wait, so if it built the replies, they would pile up. A client that pipelined a write
+/// and requests for 64 MiB of child lists would then be disconnected.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -341,8 +341,8 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(lens.skip(1).collect::<Vec<_>>(), [4, 4 + 4 * (4 + 10_001), 4]);
 }
 
-/// A connection thread must not block while another thread reads a long child list. If it did, it would keep the tree
-/// locked and could not serve its other connections.
+/// A connection thread must not block while another thread reads a long child list. The blocked thread would keep the
+/// tree locked and could not serve its other connections.
 #[test]
 fn clients_are_served_while_another_thread_reads_a_long_list() {
     const CHILDREN: u32 = (zebu_tree::LONG_LIST + 1).next_multiple_of(100);

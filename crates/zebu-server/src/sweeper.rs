@@ -23,8 +23,8 @@ mod replaced;
 enum Fault {
     /// The client is not reading its replies, and memory is low.
     Stalled,
-    /// The client has sent only part of a request, and has stopped sending or stopped reading its replies. Meanwhile,
-    /// other clients are waiting for the memory that the partial request holds.
+    /// A partly received request holds memory that other clients are waiting for, and its sender has stopped either
+    /// sending the request or reading replies.
     Unfinished,
     /// The client did not establish a session in time.
     NoSession,
@@ -128,9 +128,9 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // Keep the session alive while the server itself is not reading from the client, because the client's pings
-        // cannot get through. The server stops reading while the client works through a backlog of replies, or while
-        // memory is too short for the next request or reply.
+        // A client's pings cannot get through while the server has paused reading from the connection, so keep the
+        // session alive during such a pause. The server pauses while the client works through a backlog of replies, or
+        // while there is not enough memory for the next request or reply.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);

@@ -24,7 +24,7 @@ use crate::shared::Shared;
 use crate::sweeper;
 use crate::thread::guarded;
 
-/// Maximum number of connection threads. More threads would only wait for the node thread.
+/// Maximum number of connection threads. More would not help, because the node thread would be the bottleneck.
 const WORKERS_MAX: usize = 8;
 
 /// Starts the threads that serve connections. The first one also accepts new connections.

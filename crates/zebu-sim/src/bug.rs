@@ -17,7 +17,7 @@ pub enum Bug {
     /// are durable.
     HistoryAckedBeforeDurable,
     /// ZOOKEEPER-4685: during synchronization, a follower acknowledges each transaction individually before it
-    /// acknowledges `NEWLEADER`. The leader mistakes the first acknowledgement for that of `NEWLEADER`.
+    /// acknowledges `NEWLEADER`. The leader mistakes the first of these acknowledgements for the reply to `NEWLEADER`.
     FirstAckIsTheHistorys,
     /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
     /// `UPTODATE`. Java leaders send commits in that window. Simulated leaders do so in runs with an odd seed.
@@ -67,7 +67,7 @@ pub enum Bug {
     HalfRefilledVotes,
     /// After a write or fsync fails, a server retries it in a new file instead of stopping.
     FailedFsyncRetried,
-    /// A server follows a leader from an older epoch, and the leader accepts it.
+    /// A server follows a leader whose epoch is older than its own, and the leader accepts this follower.
     EpochGoesBack,
     /// After its process was paused, a leader steps down without proposing the transactions that it had already
     /// prepared.

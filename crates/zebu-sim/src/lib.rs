@@ -371,8 +371,8 @@ pub struct Report {
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
     pub recovery_ms: u64,
-    /// Time from when some disks became nearly full until the leader was a server with free space, in virtual
-    /// milliseconds.
+    /// Time it took for a server with free disk space to become the leader after some disks became nearly full, in
+    /// virtual milliseconds.
     pub way_ms: u64,
 }
 

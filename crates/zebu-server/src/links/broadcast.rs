@@ -11,9 +11,9 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Shared packets are stored in chunks, and a chunk is full once it exceeds this many bytes. A stalled connection keeps
-/// one [`Section`] (a reference to a range of packets) for each unsent chunk. Chunks should therefore be much larger
-/// than a `Section`, but much smaller than the limit on unsent bytes.
+/// Target size of a chunk of shared packets, in bytes. A stalled connection keeps one [`Section`] (a reference to a
+/// range of packets) for each unsent chunk. To keep that overhead low, a chunk should be much larger than a `Section`.
+/// A chunk should also be much smaller than the limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
 /// Maximum number of separate buffers in a full chunk of packets. If there are more, they are merged into one.
@@ -97,9 +97,9 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Adds the most recently encoded packet to `section`, which holds one learner's pending packets. A section can
-    /// only hold packets that are adjacent in one buffer. If the new packet is not adjacent, this starts a new section
-    /// and returns the old one. Call [`Broadcast::seal_for`] before reading from a section.
+    /// Adds the most recently encoded packet to `section`, the contiguous range of packets pending for one learner. If
+    /// the packet does not directly follow that range in the same chunk, starts a new section and returns the old one.
+    /// Call [`Broadcast::seal_for`] before reading from a section.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -117,8 +117,9 @@ impl Broadcast {
         })
     }
 
-    /// Makes sure that connections can send the packets in `section`. Newly encoded packets start out in a private
-    /// buffer, and this moves them to the shared one. Does nothing if `section` came from a different `Broadcast`.
+    /// Makes the packets in `section` ready to send. If any of them are still in the encoding buffer, moves that
+    /// buffer's contents to the shared chunk, where connections can read them. Does nothing if `section` belongs to
+    /// another `Broadcast`.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();

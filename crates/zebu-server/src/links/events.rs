@@ -12,8 +12,8 @@ use zebu_zab::{LearnerId, LogPart};
 use super::election_event::ElectionEvent;
 use super::link::{Link, Unhandled};
 
-/// Events from other servers and from the tasks that connect to them. Each port and connection has an id, so that late
-/// events can be ignored after it is closed.
+/// Events from other servers and from the tasks that connect to them. Ports and connections have ids, so that late
+/// events from a closed port or connection can be recognized and ignored.
 pub(crate) enum PeerEvent {
     /// An event on the election port.
     Election(ElectionEvent),

@@ -25,9 +25,11 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per connection. The limit is checked whenever a packet is queued for this connection
-/// alone, but shared packets count toward it too. A learner forwards all of its clients' writes over one connection,
-/// and they can total 256 MiB (see `limits.rs`). This limit must be higher than that.
+/// Maximum number of unsent bytes per connection. Must exceed 256 MiB, because a learner forwards all of its clients'
+/// writes over one connection, and those writes can total that much (see `limits.rs`).
+///
+/// Packets shared with other connections count toward the limit, but only queuing an unshared packet triggers the
+/// check.
 const UNSENT_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -542,8 +544,8 @@ impl Link {
             if is_done {
                 return Ok(());
             }
-            // On a fast network, this loop never has to wait, and would block the other connections on this thread. Let
-            // them run, because a quorum may be waiting for acknowledgements that arrive on them.
+            // Yield to the other connections on this thread, which may carry acknowledgements needed for a quorum. On a
+            // fast network, the writes above never have to wait, so this loop would otherwise starve those connections.
             tokio::task::yield_now().await;
         }
     }
@@ -667,8 +669,8 @@ pub(crate) mod tests {
         }
     }
 
-    /// While a capture (a point-in-time view) exists, the tree keeps the old state of every node that changes. If the
-    /// capture were never released, this memory would not be freed until the server stops.
+    /// Closing a connection must release the capture (a point-in-time view of the tree) that was being sent on it. A
+    /// leaked capture would make the tree keep the old state of every changed node until the server stops.
     #[tokio::test]
     async fn capture_of_a_tree_ends_with_the_connection_that_it_was_sent_on() {
         let dir = tempfile::tempdir().unwrap();

@@ -57,8 +57,8 @@ impl Names {
         }
     }
 
-    /// Resolves host names. Returns almost immediately if any address is already known; otherwise, waits for at most
-    /// `limit`. A lookup that takes longer continues in the background, and later calls use its result.
+    /// Resolves host names. Waits up to `PATIENCE` for the lookups to finish. If no address is known by then, waits up
+    /// to `limit` longer. Unfinished lookups continue in the background, and later calls use their results.
     pub(crate) async fn find(self: &Arc<Self>, places: &[HostPort], limit: Duration) -> Vec<Place> {
         let mut known = self.known.subscribe();
         let hosts = || places.iter().filter(|place| literal(place).is_none());

@@ -93,9 +93,8 @@ impl Page<'_> {
         });
     }
 
-    /// Returns the three quantiles to report for summary metrics that show more than the median. With ZooKeeper 3.9's
-    /// metric names, these are 0.5, 0.9 and 0.99. With 3.10's names, they are 0.5, 0.95 and 0.99. Each is returned as
-    /// an index into the quantile table [`SHARES`].
+    /// Returns which quantiles a three-quantile summary reports, as indexes into [`SHARES`]. The quantiles are 0.5, 0.9
+    /// and 0.99 when the page uses ZooKeeper 3.9's metric names, and 0.5, 0.95 and 0.99 when it uses those of 3.10.
     const fn shares(&self) -> [usize; 3] {
         match self.wanted.names {
             MetricNames::Release39 => [0, 1, 3],
@@ -219,8 +218,8 @@ fn help(row: &Metric) -> String {
     }
 }
 
-/// Escapes line breaks and backslashes, and also quotation marks if `has_quotes` is set. The format has no escape
-/// sequences for other control characters, so they are replaced.
+/// Escapes newlines and backslashes. If `has_quotes` is set, also escapes double quotes. Other control characters
+/// become U+FFFD, because the Prometheus format has no escape sequences for them.
 fn escaped(text: &str, has_quotes: bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

@@ -49,11 +49,11 @@ fn tls_context(config: &Config) -> Result<TlsContext, StartError> {
 pub(crate) struct MetricsPorts(Vec<(TcpListener, Protection)>);
 
 impl MetricsPorts {
-    /// Opens the metrics ports, or none if the Prometheus metrics provider is not configured.
+    /// Opens the metrics ports if the Prometheus metrics provider is configured. Failure to open a port is only logged,
+    /// because the server can serve clients without metrics. (Java ZooKeeper refuses to start in that case.)
     ///
     /// # Errors
-    /// If a key store is unusable. Failure to open a port is only logged, because clients do not need it. (Java
-    /// ZooKeeper refuses to start in that case.)
+    /// If a key store is unusable.
     pub(crate) fn open(config: &Config) -> Result<Self, StartError> {
         let metrics = &config.metrics;
         if !metrics.is_enabled {
@@ -183,7 +183,7 @@ impl Metrics {
                     false => response,
                 }
             }
-            // Rendering the page must have panicked, because compressing it in memory cannot fail. The panic has
+            // In-memory compression cannot fail, so an error means that rendering the page panicked. The panic has
             // already been logged.
             Ok(Err(_)) | Err(_) => Response::text(
                 StatusCode::INTERNAL_SERVER_ERROR,

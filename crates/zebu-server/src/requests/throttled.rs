@@ -8,9 +8,9 @@ use super::{Flow, Handled, Turn};
 use crate::stats::Reading;
 
 impl Turn<'_> {
-    /// Returns whether the caller must close the connection and drop its throttled requests. That is the case if they
-    /// have waited longer than the session timeout, and the check is enabled. A client does not wait that long for a
-    /// reply. Source: `RequestThrottler.run`, `Request.isStale`.
+    /// Returns whether the caller must close the connection because its throttled requests are stale. Requests are
+    /// stale once they have waited longer than the session timeout, since the client has given up by then. Always
+    /// returns `false` if this check is disabled. Source: `RequestThrottler.run`, `Request.isStale`.
     pub(super) fn drop_if_stale(&self, waited_ms: u64) -> bool {
         let throttle = &self.shared.config.request_throttle;
         let is_stale = throttle.drop_stale && throttle.stale_latency_check && waited_ms > self.handle.timeout_ms();
@@ -47,7 +47,8 @@ impl Turn<'_> {
         (used, flow)
     }
 
-    /// Refuses a request that has waited too long, after all earlier requests have been answered.
+    /// Refuses a request that has waited too long. To keep replies in order, the refusal is postponed until all earlier
+    /// requests have been answered.
     fn refuse_late(&mut self, frame: &RequestFrame<'_>, waited_ms: u64) -> Handled {
         self.submit();
         if self.pause_if_in_flight() {

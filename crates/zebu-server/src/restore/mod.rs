@@ -35,8 +35,8 @@ const STEP_CHANGES: usize = 256;
 /// A batch of changes is full once it contains this many bytes of node data. This keeps the data in flight far below
 /// the backlog at which a leader disconnects its followers.
 const STEP_BYTES: usize = 1 << 20;
-/// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes have expired in the
-/// meantime.
+/// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes expired during the
+/// previous attempt.
 const ATTEMPTS_MAX: usize = 5;
 /// How often a waiting thread checks whether the server is stopping.
 const PATIENCE: Duration = Duration::from_millis(100);

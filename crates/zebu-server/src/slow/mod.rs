@@ -407,8 +407,8 @@ mod tests {
         }
         let logged = slow.found.iter().filter(|found| found.is_logged).count() as u64;
         assert_eq!(logged, LINES_MAX);
-        // Of the 100 slow requests, the first 10 are logged, and every fourth is sampled for OpenTelemetry, which makes
-        // 25. Two requests are both logged and sampled.
+        // Of the 100 slow requests, 10 are logged (the first ten) and 25 are sampled for OpenTelemetry (every fourth
+        // one). Two requests are in both groups.
         assert_eq!(slow.found.len(), 10 + 25 - 2);
     }
 

@@ -163,9 +163,8 @@ pub(crate) struct NodeCounts {
     pub(crate) pause_ms: Distribution,
 }
 
-/// How long transactions take to get from one processing stage to another, in milliseconds. Some latencies start when
-/// the leader prepares the transaction. On any other server, these are affected by clock differences between that
-/// server and the leader.
+/// How long transactions take to get from one processing stage to another, in milliseconds. Some latencies are measured
+/// from the leader's timestamp in the transaction, so on a learner they include the clock skew between the two servers.
 #[derive(Default)]
 pub(crate) struct TxnTimes {
     /// Time from when this server prepares or receives a transaction until its flush to disk starts.
@@ -180,7 +179,7 @@ pub(crate) struct TxnTimes {
     pub(crate) agreed: Distribution,
     /// Time from when the leader prepares a transaction until this learner receives the commit.
     pub(crate) committed: Distribution,
-    /// Time from when the leader or this server prepares a transaction until it is applied to this server's tree.
+    /// Time from when a transaction is prepared (by the leader, in an ensemble) until this server applies it.
     pub(crate) applied: Distribution,
 }
 

@@ -158,8 +158,8 @@ const BUCKETS: usize = 16 + 28 * STEPS;
 #[derive(Default)]
 pub(crate) struct Distribution {
     summary: Summary,
-    /// The histogram buckets. They are allocated on first use, because a server has dozens of distributions and most
-    /// apply only to other server roles.
+    /// The histogram buckets. They are allocated on first use to save memory: a server has dozens of distributions,
+    /// most of which are unused in any given role.
     buckets: OnceLock<Box<[AtomicU64; BUCKETS]>>,
     /// Earlier values of `buckets`.
     copies: Mutex<Copies>,

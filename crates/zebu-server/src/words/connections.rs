@@ -87,8 +87,8 @@ fn line(conn: &Conn, is_asker: bool, form: Form, out: &mut String) {
         let queue = conn.outbox.peek();
         (queue.stats, queue.rope.len())
     };
-    // The server no longer reads from the connection that sent this command, so do not show this connection as waiting
-    // for input.
+    // Clear the "waiting to read" bit for the connection that sent this command, because the server has stopped reading
+    // from that connection.
     let interests = interests(conn, unsent) & !u8::from(is_asker);
     let _ = write!(
         out,

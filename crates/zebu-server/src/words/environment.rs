@@ -1,7 +1,7 @@
 //! Answers `envi` with process and machine properties.
 //!
-//! Source: `org.apache.zookeeper.Environment`. The keys and their order are the same. Keys that make sense only for a
-//! JVM have the value `<NA>`, which Java writes for unknown values.
+//! Source: `org.apache.zookeeper.Environment`. The keys and their order match Java ZooKeeper's. JVM-specific keys have
+//! the value `<NA>`, Java's placeholder for an unknown value.
 
 use std::fmt::Write;
 use std::path::PathBuf;

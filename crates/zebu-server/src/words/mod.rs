@@ -271,9 +271,9 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns whether `word` is telnet's Ctrl-C sequence, and the whitelist permits it. The sequence closes the connection
-/// without a reply. It cannot be named in the whitelist, so it is permitted only if all four-letter words are, as in
-/// Java ZooKeeper.
+/// Returns `true` if `word` is telnet's Ctrl-C sequence and that sequence is enabled. Ctrl-C closes the connection
+/// without a reply. As in Java ZooKeeper, the only way to enable it is to whitelist all four-letter words, because it
+/// has no name to put in the whitelist.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }
@@ -306,7 +306,7 @@ pub(crate) async fn on_another_thread<T: Send + 'static>(
         drop(turn);
         answer
     };
-    // The runtime panics if it cannot start a thread, and the server must survive that.
+    // `spawn_blocking` panics if it cannot start a thread. Catch the panic, so that it does not stop the server.
     let spawned = std::panic::catch_unwind(AssertUnwindSafe(|| tokio::task::spawn_blocking(work)));
     let Ok(spawned) = spawned else {
         tracing::error!("cannot answer a four-letter word: the system refused to start another thread");

@@ -104,7 +104,8 @@ mod tests {
     use super::*;
     use crate::{Config, Server};
 
-    /// `zebu status` compares the servers' epochs, so a new leader must report its epoch before the first transaction.
+    /// A new leader must report its epoch even before its first transaction, because `zebu status` compares the
+    /// servers' epochs.
     #[test]
     fn a_leader_reports_its_epoch_before_the_first_transaction() {
         let dir = tempfile::tempdir().unwrap();

@@ -145,8 +145,8 @@ where
     Ok(())
 }
 
-/// Returns the number of hostile connections: [`CONNECTIONS`], or fewer if the open-file limit is too low, in which
-/// case it also prints a message.
+/// Returns how many hostile connections to open, normally [`CONNECTIONS`]. If the open-file limit is too low for that
+/// many, prints a message and returns a smaller number.
 pub(crate) fn connections() -> usize {
     let files = server::raise_file_limit();
     let possible = usize::try_from(files.saturating_sub(OTHER_FILES)).unwrap_or(CONNECTIONS);

@@ -9,14 +9,14 @@ use crate::attack::{self, Attack};
 use crate::wire;
 use crate::witness::{self, LARGE, SMALL};
 
-/// How much the server's memory may grow because of unread replies and events. The server caps their total size at 384
-/// MiB. Once that cap is reached, each connection may hold only 16 KiB. In measurements, buffers and allocator overhead
-/// have tripled the memory used.
+/// How much the server's memory may grow because of unread replies and events. The server allows them 384 MiB in total,
+/// plus about 16 KiB per connection. With buffers and allocator overhead, measured memory use has been about three
+/// times as high.
 pub(crate) const UNSENT_BYTES_MAX: u64 = 1500 << 20;
 /// Number of requests that each connection sends without waiting for replies.
 const REQUESTS: i32 = 64;
-/// Number of reads in a multiRead request. The request is 3 KB, its reply is 220 KB, and all attackers send it at the
-/// same time. With more reads, the work of building the replies would be enough to delay the well-behaved client.
+/// Number of reads in the multiRead request that all attackers send at the same time. The request is 3 KB and its reply
+/// is 220 KB. With more reads, just building the replies would delay the well-behaved client.
 const ELEMENTS: usize = 200;
 
 pub(crate) fn large_values() -> Result<(), Failed> {

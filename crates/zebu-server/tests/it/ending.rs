@@ -12,8 +12,8 @@ use crate::{Running, start};
 const CLIENTS: usize = 8;
 /// Number of requests that each client keeps in flight.
 const WINDOW: u64 = 50;
-/// Time limit for the server to stop. It is short enough to catch a server that waits for clients to read their last
-/// replies.
+/// Time limit for the server to stop. Kept short so that the test fails if the server waits for clients to read their
+/// last replies.
 const ENDS_WITHIN: Duration = Duration::from_secs(4);
 
 /// Writes increasing numbers to a node until the server stops. Returns the last acknowledged number and the last number

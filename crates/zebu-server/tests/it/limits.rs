@@ -173,7 +173,8 @@ fn a_client_without_the_required_identity_receives_an_error_and_is_closed() {
     assert_eq!(known.call(op::CLOSE_SESSION, b"").err, 0);
 }
 
-/// Replies share large values with the tree, so even a large number of them takes hardly any memory.
+/// Replies reference large values in the tree instead of copying them, so even a long queue of replies takes hardly any
+/// memory.
 #[test]
 fn pipelined_large_reads_after_a_write_are_answered() {
     let running = start(|_| {});
@@ -190,8 +191,8 @@ fn pipelined_large_reads_after_a_write_are_answered() {
     }
 }
 
-/// Each reply holds its own copy of the child list, which takes memory, so the node thread must not answer all the
-/// reads at once.
+/// The node thread must not answer all the reads at once. Each reply holds its own copy of the child list, so together
+/// the replies would use too much memory.
 #[test]
 fn pipelined_lists_after_a_write_are_answered() {
     const READS: usize = 2900;
@@ -212,9 +213,9 @@ fn pipelined_lists_after_a_write_are_answered() {
     }
 }
 
-/// A multiRead must not let a client make the server build an arbitrarily large reply. Node data does not count toward
-/// the reply size limit, because it is shared with the tree. One long child list is allowed, as with getChildren, but
-/// two exceed the limit.
+/// Checks the size limit that keeps a multiRead reply from using unbounded memory. A reply may contain one long child
+/// list, just as a getChildren reply may, but a second long list exceeds the limit. Node data is exempt, because the
+/// reply references the data in the tree instead of copying it.
 #[test]
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);

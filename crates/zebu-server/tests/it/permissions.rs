@@ -27,8 +27,8 @@ fn set_acl(node: &str, permissions: i32, scheme: &str, id: &str) -> Vec<u8> {
     body
 }
 
-/// Whether a client can perform an operation (second index) on a node whose ACL grants only one permission (first
-/// index).
+/// A table indexed by `[permission][operation]`. An entry is `true` if the operation succeeds on a node whose ACL
+/// grants only that permission.
 type Permitted = [[bool; 5]; 5];
 
 const EVERYTHING: Permitted = [[true; 5]; 5];
@@ -116,8 +116,8 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         ("sasl", "bob", by_sasl("bob", "secret"), GRANTED),
         ("sasl", "bob", by_sasl("eve", "other"), NOTHING),
         ("sasl", "bob", new(), NOTHING),
-        // Three clients that authenticate as a superuser in different ways, then two that use the name `super` but must
-        // not get superuser rights.
+        // The next three clients authenticate as a superuser, each in a different way. The last two merely use the name
+        // `super`, and must not get superuser rights.
         ("sasl", "bob", by_password("super:root"), EVERYTHING),
         ("digest", ALICE, root.client(), EVERYTHING),
         ("x509", "CN=alice", by_sasl("admin", "admin"), EVERYTHING),

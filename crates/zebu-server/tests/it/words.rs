@@ -424,7 +424,8 @@ fn a_long_unread_reply_does_not_delay_other_words() {
         client.send(op::EXISTS, &watch(&format!("/{number:04}{long}")));
         assert_eq!(client.reply().unwrap().err, -101);
     }
-    // This 8 MB reply is too large for the socket buffers as long as the client is not reading.
+    // Request an 8 MB reply and leave it unread. It does not fit in the socket buffers, so the server cannot finish
+    // sending it.
     let mut lazy = support::connect(running.address);
     lazy.write_all(b"wchc").unwrap();
     for name in ["ruok", "srvr", "mntr", "stat", "cons"] {

@@ -120,9 +120,9 @@ impl Checker {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // Exempt an outdated leader from having the transactions that were committed in later epochs. Such a leader was
-        // paused just before it learned that a quorum had accepted its history, and a newer leader took over in the
-        // meantime. The exemption is safe, because no server will follow the outdated leader again.
+        // An outdated leader is allowed to lack transactions that were committed in later epochs. This happens if a
+        // leader is paused just before learning that a quorum has accepted its history, and a newer leader takes over
+        // during the pause. No harm results, because no server will follow the outdated leader again.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -286,9 +286,8 @@ impl Checker {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks invariant I14: a client's reads reflect all the writes that it sent earlier. There is one exception: a
-    /// server that is still in an old epoch may miss a write from a newer epoch. That server has not yet learned of the
-    /// new leader.
+    /// Checks invariant I14: a client's reads reflect all its earlier writes. As an exception, a server that has not
+    /// yet learned of a new leader is allowed to miss writes from that leader's epoch.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();
         let mut records = self.reference.records();

@@ -484,8 +484,8 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // While a learner catches up, it saves the epoch of the transactions it is logging, which can be older than the
-        // leader's epoch that it has accepted. Sometimes schedule a power failure at that point, to test recovery from
+        // A learner that is catching up saves the epoch of the transactions it is logging, so `currentEpoch` can be set
+        // to a value below `acceptedEpoch`. Occasionally schedule a power failure at that point, to test recovery from
         // this unusual on-disk state.
         if epoch < self.accepted {
             self.interrupt();
@@ -695,8 +695,8 @@ impl Outside for Machine {
 }
 
 impl Machine {
-    /// Records that this server has acknowledged a transaction. The transaction must be durable, so the server must
-    /// still have it after a restart.
+    /// Records that this server has acknowledged a transaction. An acknowledgement promises that the transaction is
+    /// durable, so the server must still have the transaction after a restart.
     fn note_ack(&mut self, zxid: Zxid) {
         let is_first = zxid.counter() == 0 && !std::mem::replace(&mut self.has_acked_history, true);
         if zxid.counter() == 0 && !is_first {

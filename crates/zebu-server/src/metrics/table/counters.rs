@@ -1,4 +1,4 @@
-//! Metrics that only increase until `srst` resets them. All servers report them, whatever their role.
+//! Counters: metrics that never decrease, except when `srst` resets them. All servers report them, whatever their role.
 
 use std::sync::atomic::Ordering;
 

@@ -133,12 +133,12 @@ fn members_count_elections_and_messages() {
     at_least_one(follower, &of_learner);
 }
 
-/// One member kept its old data when the others were wiped or restored from a backup. If it won an election, everything
-/// written since then would be lost.
+/// A member that kept its old data while the others were wiped or restored from a backup must not win an election.
+/// Otherwise, everything written since the wipe or restore would be lost.
 #[test]
 fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
-    /// How long the test checks that the leader does not change. If the member with the old data could take over, it
-    /// would do so within this time.
+    /// How long the test watches for a change of leader. If the member with the old data could take over, it would do
+    /// so within this time.
     const WATCHED: Duration = Duration::from_secs(2);
     let mut members = Members::start(3, |_| {});
     // Each election begins a new epoch.

@@ -16,13 +16,13 @@ use crate::support::{self, Client, Handshake, until};
 /// Adjusts each member's configuration before the member starts.
 pub(crate) type Configure = Box<dyn Fn(&mut Config)>;
 
-/// The members of an ensemble, running or stopped. Voters are numbered from 1, followed by the observers.
+/// The members of an ensemble, running or stopped. Members are numbered from 1, with voters before observers.
 pub(crate) struct Members {
     members: Vec<Member>,
     membership: QuorumConfig,
     configure: Configure,
-    /// Number of members in the initial dynamic configuration, or `None` if the configuration is static. Each server
-    /// stores a dynamic configuration in its own files.
+    /// Number of members in the initial dynamic configuration, of which each server stores its own copy. `None` if the
+    /// configuration is static.
     first: Option<usize>,
 }
 

@@ -256,8 +256,8 @@ fn invalid_data_on_the_observer_port_does_not_disturb_the_ensemble() {
     assert_eq!(self::master(&members), master);
 }
 
-/// Java observers also forward invalid requests, and then hold back all later requests from the same client until they
-/// receive a result. The follower must therefore answer invalid requests too.
+/// A follower must answer every request that an observer forwards, even an invalid one. A Java observer does forward
+/// invalid requests, and holds back the client's later requests until the result arrives.
 #[test]
 fn an_observer_receives_a_result_for_every_forwarded_request() {
     let port = free_port();
@@ -332,8 +332,8 @@ fn last_zxid(members: &Members, number: usize) -> Zxid {
     Zxid(i64::from_str_radix(zxid.unwrap(), 16).unwrap())
 }
 
-/// A client sends a write to an observer. It then reconnects to the follower that the observer is connected to, and
-/// writes a newer value there. Only then does the observer forward the older write.
+/// A delayed write must not overwrite a newer one. A client sends a write to an observer, reconnects to the follower
+/// that serves this observer, and writes a newer value there. Only then does the observer forward the first write.
 #[test]
 fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
     let port = free_port();

@@ -159,8 +159,8 @@ fn ensemble_changes_to_tls_and_back_one_server_at_a_time_under_writes() {
 fn member_with_a_foreign_certificate_cannot_join_and_the_others_serve() {
     let [own, foreign] = [Authority::new(), Authority::new()];
     let mut stranger = foreign.issue("127.0.0.1");
-    // This server trusts the other members' certificates. If a connection fails, it must therefore be because they
-    // reject this server's certificate.
+    // Make the stranger trust the other members' certificates, so that a connection can fail only because the members
+    // reject the stranger's certificate.
     stranger.trust_store = own.trusted();
     let mut members = Members::with_observers(3, 0, encrypt(&own.issue("127.0.0.1")));
     members.run(1);
@@ -208,8 +208,8 @@ fn jaas(dir: &Path, password: &str) -> PathBuf {
     path
 }
 
-/// Returns a function that enables SASL between members in a configuration. The two flags set whether learners and
-/// servers, respectively, require authentication.
+/// Returns a function that configures a member to use SASL with other members. `by_learners` makes authentication
+/// mandatory on the connections that the member opens, and `by_servers` makes it mandatory on those that it accepts.
 fn authenticate(file: PathBuf, by_learners: bool, by_servers: bool) -> impl Fn(&mut Config) {
     move |config| {
         config.sasl.jaas_file = Some(file.clone());

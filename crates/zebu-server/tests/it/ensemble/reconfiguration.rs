@@ -271,8 +271,8 @@ fn one_server_grows_into_an_ensemble_and_shrinks_back() {
     assert_eq!(reconfig(&mut client, None, Some("1")).err, BAD_ARGUMENTS);
 }
 
-/// An observer must find the ensemble even if none of the servers in its configuration is still a voter. In Java
-/// ZooKeeper, it never does.
+/// An observer must find the ensemble even if its configuration lists none of the current voters. A Java observer in
+/// this situation never finds the ensemble.
 #[test]
 fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     let mut members = three_of(6);
@@ -322,8 +322,7 @@ fn invalid_changes_are_refused() {
     assert_eq!(reconfig(&mut client, Some("nonsense"), None).err, BAD_ARGUMENTS);
     let two_addresses = "server.4=127.0.0.1:1:2|127.0.0.1:3:4:observer;5";
     assert_eq!(reconfig(&mut client, Some(two_addresses), None).err, BAD_ARGUMENTS);
-    // After refusing the configuration change, the server must still handle other requests instead of waiting for the
-    // change to complete.
+    // A refused configuration change must not be treated as still in progress, which would block later requests.
     client.create("/a", b"", 0);
     assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
 }

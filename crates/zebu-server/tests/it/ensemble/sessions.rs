@@ -169,8 +169,8 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     assert!(answered > MOVES * REQUESTS / 4, "{answered}");
 }
 
-/// A session moves to a new connection, which then closes. Only afterwards does a delayed request arrive on the
-/// session's old connection.
+/// After a session has moved to a new connection, a delayed request on the old connection must be refused, even if the
+/// new connection has already closed.
 #[test]
 fn a_late_request_is_refused_after_its_session_moved_to_the_leader_and_disconnected() {
     let members = Members::start(3, |_| {});
@@ -263,8 +263,8 @@ fn a_stopping_leader_reports_committed_writes_to_its_followers() {
     check_last_reports(|_| {});
 }
 
-/// A stopping leader must also deliver its final commit messages over TLS, where they are sent by a thread other than
-/// the node thread.
+/// A stopping leader must deliver its final commit messages even if the connections use TLS. In that case, the node
+/// thread cannot send the messages itself and relies on another thread.
 #[test]
 fn a_stopping_leader_reports_committed_writes_to_its_followers_by_tls() {
     check_last_reports(encrypt(&Authority::new().issue("127.0.0.1")));

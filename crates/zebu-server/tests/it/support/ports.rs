@@ -11,7 +11,8 @@ const COUNT: u32 = 20_000;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);
 
-/// Returns a loopback port that nothing is listening on. Concurrent test processes start searching at different ports.
+/// Returns a loopback port that nothing is listening on. The search starts at a port derived from the process id, so
+/// that concurrent test processes are unlikely to collide.
 pub(crate) fn free_port() -> u16 {
     let start = process::id().wrapping_mul(97);
     for _ in 0..COUNT {
