@@ -29,8 +29,8 @@ use crate::{Tree, is_too_deep, quota};
 
 /// Limits each call to [`Restoration::compare`] to about this many bytes of node data, which takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
-/// Limits on one transaction: the number of changes, and the approximate size in bytes. A transaction exceeds the size
-/// limit only if a single node is too large to fit.
+/// Limits on one transaction: the number of changes, and the size in bytes. The size limit is approximate, and can be
+/// exceeded by the changes for one node.
 const TXN_CHANGES_MAX: usize = 256;
 const TXN_BYTES_MAX: usize = 64 << 10;
 /// Log overhead per change in bytes, excluding path, data and ACL. Rounded up.
