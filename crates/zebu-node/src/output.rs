@@ -29,7 +29,7 @@ pub struct Rope {
 pub struct Mark {
     /// Number of chunks before this position, including those already removed from the front of the `Rope`.
     chunks: usize,
-    /// Length of `Rope::tail`, the buffer that new output is appended to, when this position was saved.
+    /// Length of `Rope::tail` when this position was saved. `Rope::tail` is the buffer that receives new output.
     tail: usize,
 }
 
@@ -105,8 +105,8 @@ impl Rope {
             end_frame(&mut self.tail, start);
             return;
         }
-        // The frame's length prefix is no longer in `tail`. The payload added a large value by reference, which turned
-        // the contents of `tail` into a chunk. Fill in the length in that chunk.
+        // The payload added a large value by reference, which moved the contents of `tail` into a chunk. That chunk now
+        // holds the frame's length prefix, so write the length there.
         let len = i32::try_from(self.len() - len_before - 4).unwrap_or(i32::MAX);
         if let Some(Chunk::Owned(bytes)) = self.chunks.get_mut(chunk - self.taken) {
             bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
@@ -187,8 +187,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Restore the `tail` buffer to what it was at the mark. Its bytes have since become the start of the first
-            // chunk after the mark. The loop removes that chunk last, so that chunk ends up in `tail`.
+            // The bytes that were in `tail` at the mark now form the start of the first chunk after the mark. Chunks
+            // are removed from the back, so the final iteration moves those bytes into `tail` again.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

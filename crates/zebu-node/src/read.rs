@@ -52,10 +52,12 @@ pub enum After {
     Close,
 }
 
-/// Limits the bytes copied into a multiRead reply to this many times the maximum frame length. Without a limit, a small
-/// request could produce a huge reply by reading one large znode many times. The largest single result is not counted,
-/// because a plain getChildren request could return that much anyway. Java ZooKeeper has no limit and can run out of
-/// memory. By default, its clients reject any reply longer than the maximum frame length.
+/// Limit on the bytes copied into a multiRead reply, as a multiple of the maximum frame length. Without a limit, a
+/// small request could produce a huge reply by reading one large znode many times. The largest single result is not
+/// counted, because a plain getChildren request could return that much anyway.
+///
+/// Java ZooKeeper has no such limit and can run out of memory, even though its clients by default reject any reply
+/// longer than the maximum frame length.
 const MULTI_READ_FACTOR: usize = 4;
 
 /// Maximum length of a multiRead reply. This is well below the most that a frame's length prefix can express
@@ -183,10 +185,12 @@ impl Replica {
         After::Open
     }
 
-    /// Estimates the size in bytes of the child list or ACL that a read request would return. Returns 0 if the reply
-    /// has neither. Returns `None` if the size exceeds `bytes_max`, or if the znode has too many children to read in
-    /// one call. The rest of a reply needs little memory: its fields are short, and large znode data is shared with the
+    /// Estimates the size in bytes of the child list or ACL that a read request would return. The rest of a reply is
+    /// ignored because it needs little memory: the other fields are short, and large znode data is shared with the
     /// tree.
+    ///
+    /// Returns 0 if the reply contains no child list or ACL. Returns `None` if the size exceeds `bytes_max`, or if the
+    /// znode has too many children to read in one call.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
         let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {

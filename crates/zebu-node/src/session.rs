@@ -153,8 +153,8 @@ impl SessionTracker {
         let handle = self.handle(session).filter(|handle| !handle.is_closing())?.clone();
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
-        // If the timeout is shorter, the session may have to move to an earlier expiry bucket. A longer timeout needs
-        // no change now: the session moves to a later bucket when its current one expires.
+        // Move the session to its new expiry bucket right away. Otherwise, a session whose timeout was shortened could
+        // expire late.
         self.move_to(session, self.bucket(handle.deadline()));
         Some(handle)
     }
@@ -173,9 +173,9 @@ impl SessionTracker {
         }
     }
 
-    /// Returns the next session that has expired by `now`, and marks it as being closed. The session remains tracked. A
-    /// session does not expire while its client is waiting for this server. Call this function at every tick until it
-    /// returns `None`.
+    /// Returns the next session that has expired by `now`, and marks it as closing without removing it from the
+    /// tracker. A session does not expire while its client is waiting for a reply from this server. At every tick, call
+    /// this function repeatedly until it returns `None`.
     ///
     /// Decrements `budget` for each session examined, and stops when it reaches zero. In that case, use
     /// [`SessionTracker::is_due`] to find out whether more sessions need examining.
@@ -227,9 +227,9 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the expiry checks were delayed by `ms` milliseconds, but that clients were still being served.
-    /// Sessions get no extra time for such a delay. Without this call, a long gap between calls to
-    /// [`SessionTracker::next_expired`] is treated as a pause of the whole process, and every session gets extra time.
+    /// Keeps a delay of `ms` milliseconds from being mistaken for a pause of the whole process. Normally, a long gap
+    /// between calls to [`SessionTracker::next_expired`] counts as a pause, and every session gets extra time. Call
+    /// this if the server kept serving clients during the gap, since their sessions then need no extra time.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }
@@ -279,7 +279,7 @@ impl SessionTracker {
     }
 }
 
-/// Rounds `deadline` up to the next multiple of `interval_ms` that is strictly later. Deadlines that round to the same
+/// Returns the first multiple of `interval_ms` that is strictly later than `deadline`. Deadlines that map to the same
 /// time form an expiry bucket, and are all checked at that time.
 #[must_use]
 pub const fn bucket_end(deadline: Millis, interval_ms: u64) -> Millis {

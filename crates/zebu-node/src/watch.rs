@@ -352,8 +352,8 @@ impl<C: Connection> WatchTable<C> {
     }
 
     /// Returns the hash of a watch. Watches that a connection registers one after another land close together in the
-    /// hash table, which keeps access fast even with millions of watches. The connection's index is multiplied by
-    /// `spread`, a value that clients do not know, so they cannot force collisions.
+    /// hash table, which keeps access fast even with millions of watches. To keep clients from forcing collisions, the
+    /// connection's index is multiplied by the secret value `spread`.
     fn hash_of_watch(&self, path: u32, conn: u32, list: List) -> u32 {
         let of_path = path.wrapping_mul(3).wrapping_add(list as u32);
         conn.wrapping_mul(self.spread).wrapping_add(of_path)
@@ -402,7 +402,7 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Removes a watch from all lists. Also removes and returns its path if no other watch is left on it.
+    /// Removes a watch from all lists. If it was the last watch on its path, also removes and returns the path's entry.
     fn unlink(&mut self, number: u32) -> Option<Path> {
         let watch = self.watches.remove(number)?;
         let Links { previous, next } = watch.of_path;
@@ -672,8 +672,8 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Sends an event to the connections whose watches it fired, which are listed in `notified`. Skips clients that do
-    /// not have permission to read the node. The event is encoded only once.
+    /// Sends an event to the connections in `notified`, whose watches have just fired. Skips clients that do not have
+    /// permission to read the node. The event is encoded only once.
     ///
     /// Also skips the connections in `informed`, a sorted list of those that already got this event through another
     /// watch. As in Java, the statistics still count the watches of skipped connections. Source:

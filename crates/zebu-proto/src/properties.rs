@@ -110,8 +110,8 @@ pub fn add(bytes: &mut Vec<u8>, key: &str, value: &str) {
     }
     let end = bytes.trim_ascii_end();
     if end.ends_with(b"\\") {
-        // The last line ends in a backslash, which continues it onto the next line. Add an empty line, so that the new
-        // `key=value` entry does not become part of that line.
+        // The last line ends in a backslash, so the new `key=value` entry would be parsed as a continuation of that
+        // line. Separate the two with an empty line.
         bytes.push(b'\n');
     }
     bytes.extend_from_slice(key.as_bytes());

@@ -46,10 +46,10 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 /// The top byte of the session ids that a server issues. As in Java ZooKeeper, this is the low byte of the server id,
 /// with the exceptions below.
 ///
-/// The top bit is cleared if the byte would be 255, or if `emulate353TTLNodes` is set. This keeps session ids from
-/// looking like TTLs, since a znode's `ephemeralOwner` field can hold either. A top byte of 255 marks a TTL there. With
-/// `emulate353TTLNodes`, so does any top byte of 128 or more. Ephemeral nodes with such an owner would outlive their
-/// session, and Java ZooKeeper could not load some of them at all.
+/// A session id must never look like a TTL, because a znode's `ephemeralOwner` field can hold either. Otherwise,
+/// ephemeral nodes would outlive their session, and Java ZooKeeper could not load some of them at all. A TTL is marked
+/// by a top byte of 255, or by any top byte of 128 or more if `emulate353TTLNodes` is set. If the server id would
+/// produce such a byte, the top bit is cleared.
 ///
 /// As a result, two servers whose ids differ by 128 can share a top byte. Their session ids then differ only in the
 /// timestamp and the counter, like those issued by one server before and after a restart.

@@ -51,8 +51,8 @@ enum State {
     /// The tree reflects exactly the transactions up to its last zxid, so every digest must match.
     Exact,
     /// The snapshot was taken during writes, so its nodes may reflect transactions newer than the zxid in its file
-    /// name. This holds the digest stored in the snapshot, and the zxid at which that digest was computed. The tree
-    /// must match the digest once the log has been replayed up to that zxid.
+    /// name. The field contains the snapshot's digest and the zxid at which the digest was computed. The tree must
+    /// match the digest once the log has been replayed up to the digest's zxid.
     FuzzyUntil(SnapshotDigest),
     /// The tree did not match the digest stored in the snapshot. This may be harmless: the digest of the next
     /// transaction in the log will show whether the tree is really wrong.
@@ -106,8 +106,9 @@ impl TreeSink {
     ///
     /// A mismatch is not an error yet. Java ZooKeeper keeps applying transactions while it writes a snapshot, and reads
     /// the digest last. The snapshot can therefore contain part of the next transaction, which the digest does not
-    /// cover. Replay checks that transaction's digest instead. The log may also end before that transaction, because a
-    /// Java follower can apply a transaction before writing it to disk.
+    /// cover. After a mismatch, replay checks the next transaction's digest instead. If the log ends before that
+    /// transaction, the mismatch is tolerated, because a Java follower can apply a transaction before writing it to
+    /// disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -204,9 +205,9 @@ impl RecoverySink for TreeSink {
                 self.state = State::Unknown(None);
             }
             // The tree is exactly the state at `zxid`, because no transactions were applied while this snapshot was
-            // being written. There are two such kinds of snapshot. One is written by a new leader, which names the file
-            // after the first zxid of its epoch, so the digest's zxid is lower. The other is the first snapshot of a
-            // new database, where `zxid` is 0. Source: `DataTree.deserializeZxidDigest`.
+            // being written. If the digest's zxid is below `zxid`, a new leader wrote the snapshot and named the file
+            // after the first zxid of its epoch. If `zxid` is 0, this is the first snapshot of a new database. Source:
+            // `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }

@@ -59,8 +59,8 @@ pub enum ClientStep {
 }
 
 impl ClientLogin {
-    /// Reads the client's identity like [`ClientLogin::from_section`]. `krb5_conf` is the Kerberos configuration file;
-    /// `None` selects the system default.
+    /// Reads the client's identity from a JAAS section; see [`ClientLogin::from_section`] for details. `krb5_conf` is
+    /// the Kerberos configuration file; `None` selects the system default.
     ///
     /// # Errors
     ///

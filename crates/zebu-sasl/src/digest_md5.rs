@@ -63,7 +63,7 @@ pub(crate) fn check(
         authzid,
         uri,
     };
-    // Take as long to reject an unknown user as a wrong password, so that timing does not reveal which users exist.
+    // Compute the hashes even for an unknown user, so that the response time does not reveal which users exist.
     let known = password.map_or("", |password| password.reveal());
     let mut fitting = None;
     for encode in [latin1_if_possible, utf8] {
@@ -78,8 +78,8 @@ pub(crate) fn check(
     let Some(secret) = fitting else {
         return Err(SaslError::WrongPassword(shortened(&user)));
     };
-    // Java ZooKeeper accepts and ignores any authorization identity (`authzid`) from a client. Between servers, it
-    // refuses an `authzid` that differs from the user name.
+    // As in Java ZooKeeper, an ensemble member may not request an authorization identity (`authzid`) other than its own
+    // user name. An ordinary client may send any `authzid`, which is ignored.
     if service == Service::Servers && authzid.is_some_and(|other| other != user.as_bytes()) {
         return Err(SaslError::OtherUser(shortened(&user)));
     }

@@ -32,7 +32,7 @@ const MESSAGE_BYTES_MAX: usize = 4096;
 /// A SHA-256 hash.
 type Hash = [u8; 32];
 
-/// Returns whether a client's first token is a SCRAM message. The first tokens of other mechanisms look different.
+/// Returns whether a client's first token is a SCRAM message. No other supported mechanism uses the same prefixes.
 pub(crate) fn is_first_message(token: &[u8]) -> bool {
     matches!(token, [b'n' | b'y', b',', ..] | [b'p', b'=', ..])
 }
@@ -263,7 +263,7 @@ pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result
     let salt = STANDARD
         .decode(attribute(attributes.next(), "s=")?)
         .map_err(|_| SaslError::Invalid("a salt that is not Base64"))?;
-    // Reject low iteration counts, which would let an impostor crack the password faster.
+    // Reject low iteration counts. A fake server could request one to make the password easier to crack.
     let iterations = attribute(attributes.next(), "i=")?
         .parse()
         .ok()

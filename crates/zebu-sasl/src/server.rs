@@ -49,12 +49,12 @@ pub enum Step {
 }
 
 impl ServerLogin {
-    /// Reads users and passwords as [`ServerLogin::from_section`] does. `krb5_conf` is the Kerberos configuration file;
-    /// `None` means the system's file.
+    /// Sets up server-side authentication from a JAAS section; see [`ServerLogin::from_section`] for details.
+    /// `krb5_conf` is the Kerberos configuration file; `None` selects the system default.
     ///
     /// # Errors
     ///
-    /// If the section has an unsupported login module, or names a keytab without the service's key.
+    /// If the section uses an unsupported login module, or if its keytab lacks the service's key.
     pub fn new(
         service: Service,
         section: &Section,
@@ -64,12 +64,15 @@ impl ServerLogin {
         Self::from_section(service, section, super_password, &krb5_conf.into())
     }
 
-    /// Reads users and passwords from a JAAS file section. If the section defines the user `super`, `super_password`
-    /// overrides that user's password (`SASLAuthenticationProvider.superPassword`).
+    /// Sets up server-side authentication from a JAAS section, which supplies user passwords, a Kerberos keytab, or
+    /// both.
+    ///
+    /// `super_password` is the value of the `SASLAuthenticationProvider.superPassword` setting. It overrides the
+    /// password of the user named `super`, but has no effect if the section does not define that user.
     ///
     /// # Errors
     ///
-    /// If the section has an unsupported login module, or names a keytab without the service's key.
+    /// If the section uses an unsupported login module, or if its keytab lacks the service's key.
     pub fn from_section(
         service: Service,
         section: &Section,

@@ -77,8 +77,8 @@ impl Acceptor {
                     }
                 }
                 Err(error) => {
-                    // The usual cause is running out of file descriptors, so wait briefly for other connections to
-                    // close.
+                    // If `accept` fails, the process has usually run out of file descriptors. Wait briefly for other
+                    // connections to close.
                     tracing::warn!(%error, "could not accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -121,8 +121,8 @@ impl Acceptor {
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }
-                // Close the old listening socket and retry. It may be the cause of the failure, because a port cannot
-                // be bound to the wildcard address and a specific address at the same time.
+                // The old listening socket may be in the way, because a port cannot be bound on the wildcard address
+                // and a specific address at the same time. Close the old socket and retry.
                 Err(_) if old.take().is_some() => continue,
                 Err(error) if !is_told => {
                     tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");

@@ -1,7 +1,7 @@
 //! Records what each thread is doing, so that an operator can find out why a server is stuck.
 //!
-//! One table covers the whole process, so it also shows a thread that is still starting a server. A thread records its
-//! activity with one atomic store, and never waits for readers of the table.
+//! The activities are kept in one process-wide table, so they are available even while a server is still starting. A
+//! thread records its activity with one atomic store, and never waits for readers of the table.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long to wait for the lock on `THREADS` when reporting what the threads are doing. The threads being reported on
-/// hold this lock only while they register themselves.
+/// How long to wait for the `THREADS` lock when building an activity report. A monitored thread holds this lock only
+/// while it registers itself.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -197,7 +197,7 @@ pub(crate) fn all() -> Option<Vec<Busy>> {
     Some(all)
 }
 
-/// Returns how long the oldest ongoing instance of `activity` has been running on any thread, in milliseconds.
+/// Finds the thread that has been busy with `activity` the longest, and returns the elapsed time in milliseconds.
 pub(crate) fn longest_ms(activity: Activity) -> Option<u64> {
     let busy = all()?.into_iter().filter(|busy| busy.activity == activity.text());
     busy.filter_map(|busy| busy.for_ms).max()

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 
 use crate::config::Limits;
 
-/// Number of file descriptors reserved for files. The server needs about a dozen. They cover the current and next
-/// transaction log files, a snapshot, the data and log directories, and the small files in those directories. In
-/// addition, each four-letter command may have one file open at a time.
+/// Number of file descriptors reserved for files. The server needs about a dozen for the current and next transaction
+/// log files, a snapshot, the data and log directories, and the small files in those directories. In addition, each
+/// four-letter command may have one file open at a time.
 const DESCRIPTORS_OF_FILES: u64 = 16;
 /// Number of file descriptors reserved for connections from other servers. The same number is also reserved for HTTP
 /// connections. See [`User`] for which connections take priority.
@@ -101,7 +101,8 @@ pub(crate) enum User {
     /// Another ensemble member. These connections have the highest priority, because the ensemble needs them to elect
     /// and keep a leader.
     Server,
-    /// An HTTP client, such as a health probe. Refusing a probe could get this server restarted.
+    /// An HTTP client, such as a health probe. HTTP clients take priority over ZooKeeper clients, because an
+    /// orchestrator such as Kubernetes may restart the server if a probe fails.
     Http,
     /// A ZooKeeper client.
     Client,

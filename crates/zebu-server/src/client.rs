@@ -34,8 +34,8 @@ const READ_BYTES: usize = 128 << 10;
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// After reading at least this many bytes at once, a connection lets other connections run before it reads again. A
-/// client that sends continuously therefore gets only a few thousand requests processed before the thread moves on.
+/// After reading at least this many bytes at once, a connection lets other connections run before it reads again. This
+/// limits a client that sends continuously to a few thousand requests per turn.
 const MUCH_BYTES: usize = 64 << 10;
 /// A connection's input buffer is shrunk when its capacity reaches this multiple of its length. The buffer grows by
 /// doubling, so some spare capacity is normal.
@@ -246,8 +246,8 @@ impl Client {
             .refuse_failed_login(&self.shared, &self.conn)
             .await;
         self.write_out().await;
-        // Stop counting this connection toward the limits before the client notices that it is closed, because the
-        // client may then open a new connection. Source: `NIOServerCnxn.close`.
+        // Stop counting this connection toward the limits before closing the socket. Otherwise, a client that
+        // reconnects immediately could be refused. Source: `NIOServerCnxn.close`.
         self.forget();
         self.conn.outbox.end();
         self.linger().await;
@@ -268,9 +268,10 @@ impl Client {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, draining).await;
     }
 
-    /// Handles the requests still in the socket after a failed write. A client may close its session and disconnect
-    /// without waiting for the reply. If it leaves watch events unread, its operating system resets the connection, but
-    /// the server can still read the requests that were sent.
+    /// Handles the requests that remain in the socket after a failed write, since one of them may be a closeSession. A
+    /// client may send that request and disconnect without waiting for the reply. If the client leaves watch events
+    /// unread, its operating system resets the connection. Writing then fails, but the server can still read the
+    /// requests that were sent.
     async fn read_rest(&mut self, mut flow: Flow) {
         let handling = async {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {

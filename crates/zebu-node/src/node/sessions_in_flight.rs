@@ -6,8 +6,9 @@ use zebu_proto::{SessionId, Zxid};
 
 use super::commit::InFlight;
 
-/// An index of in-flight transactions, keyed by session. It is updated only when queried, so it costs nothing unless
-/// clients reconnect. Even when thousands of clients reconnect at once, each transaction is examined only once.
+/// An index of in-flight transactions, keyed by session. The index is only queried when a client reconnects, and is
+/// updated lazily, so it costs nothing at other times. Even when thousands of clients reconnect at once, each
+/// transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
     /// The zxid of each session's latest indexed transaction, which may have been applied by now. Transactions with a

@@ -31,8 +31,8 @@ fn create_and_create2(xid: i32) -> Frame {
     frame(xid, OpCode::Multi, |out| MultiRequest { ops }.encode(out))
 }
 
-/// Returns the results from the reply to a multi with a create and a create2. Each result is the opcode, the path and
-/// the metadata, if any.
+/// Decodes the reply to a multi that consists of create and create2 operations. Returns each result's opcode and path,
+/// plus the metadata if the result is a create2.
 fn results(got: &[Got]) -> Vec<(i32, String, Option<Stat>)> {
     let [Got::Reply { err: 0, body, .. }] = got else {
         panic!("{got:?}")

@@ -161,8 +161,8 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
 }
 
 /// A new Java leader gives its clients a zxid that only marks the start of its epoch and belongs to no transaction. If
-/// that leader is replaced before the epoch has any transactions, later leaders never see this zxid. They must still
-/// let those clients connect.
+/// that leader is replaced before the epoch has any transactions, later leaders never see this zxid. Clients that have
+/// seen the zxid must still be able to connect.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -317,7 +317,8 @@ const fn error(code: ErrorCode) -> Txn {
     Txn::Error { err: code.code() }
 }
 
-/// Java learners forward even requests that clients should not send, and wait for their results.
+/// A Java learner may forward a request that clients are not supposed to send. The learner then waits for a result, so
+/// the leader must produce one.
 #[test]
 fn a_learner_receives_a_result_for_every_forwarded_request() {
     let mut members = Members::new(1, |_| {});
@@ -462,8 +463,8 @@ fn a_sync_is_answered_before_later_requests_of_its_client() {
 }
 
 /// Found by the simulator: a late request from the client's first connection was forwarded after the client had
-/// reconnected. The learner mistook its transaction for the result of a request with the same xid on the second
-/// connection.
+/// reconnected. The learner then matched the resulting transaction to a request on the second connection that had the
+/// same xid.
 #[test]
 fn revalidating_a_session_closes_its_previous_connection() {
     let mut members = Members::new(1, |_| {});
@@ -585,8 +586,8 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
 }
 
 /// A tree received from a leader may already include some effects of transactions that the learner has yet to apply.
-/// The learner therefore ignores digests until it starts serving clients. It cannot simply wait for the first matching
-/// digest, because no digest ever matches if a transaction is missing.
+/// The learner therefore ignores digests until it starts serving clients. Ignoring them until one matches would hide a
+/// missing transaction, because in that case no digest ever matches.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

@@ -227,8 +227,8 @@ fn without_upgrading_a_local_session_cannot_create_ephemeral_nodes() {
     }
 }
 
-/// The leader must refuse the create itself. This test simulates a learner that forwards requests without checking
-/// them.
+/// The leader cannot rely on learners to refuse ephemeral nodes for unknown sessions. This test simulates a learner
+/// that forwards requests without checking them.
 #[test]
 fn a_leader_creates_no_ephemeral_node_for_an_unknown_session() {
     let mut members = members();

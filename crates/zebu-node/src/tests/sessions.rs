@@ -176,8 +176,8 @@ fn an_expired_session_loses_its_ephemeral_nodes_and_its_connection() {
     check_refused(&mut bench, &resume_request(client.session()));
 }
 
-/// The server may stop reading from a connection while its requests are in progress, and then cannot see that the
-/// client is active.
+/// The server may stop reading from a connection that has requests in progress. The client then looks idle even if it
+/// is active, so its session must not expire during that time.
 #[test]
 fn a_session_waiting_for_a_reply_does_not_expire() {
     let mut bench = Bench::new();
@@ -251,10 +251,10 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// The top byte of a session id normally holds the server id. A standalone server always uses 1 there, even if it has a
-/// `myid` file, as Java ZooKeeper does. A server id such as 128 would make the session id negative. With 3.5.3 TTL
-/// emulation, a negative `ephemeralOwner` means a TTL, so the session's ephemeral znodes would be mistaken for TTL
-/// znodes.
+/// The top byte of a session id normally holds the server id. As in Java ZooKeeper, a standalone server always uses 1
+/// instead, even if it has a `myid` file. If a server id such as 128 were used unchanged, the session id would be
+/// negative. With 3.5.3 TTL emulation, a negative `ephemeralOwner` means a TTL, so the session's ephemeral znodes would
+/// be mistaken for TTL znodes.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {

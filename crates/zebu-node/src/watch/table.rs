@@ -206,8 +206,8 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // The scan may examine at most `count` slots. Count moving to the next page as one slot, so that this limit
-            // also applies to a long run of empty pages.
+            // Each move to the next page uses up one of the `count` slots. Otherwise, a single call could scan any
+            // number of empty pages.
             left = left.saturating_sub(1);
         }
         None

@@ -164,8 +164,8 @@ impl<'a> Server<'a> {
             several_addresses: false,
             containers: ContainerConfig::default(),
         };
-        // Session ids are derived from the server's start time. Extract those 40 bits from the first recorded id and
-        // use them as the start time, so that this server issues the same ids as the recorded one.
+        // This server must issue the same session ids as the recorded server. Each id contains 40 bits of the server's
+        // start time, so take the start time from the first recorded id.
         let start = (run.first_session() >> 16) & 0xff_ffff_ffff;
         let now = Now {
             mono: MONO,

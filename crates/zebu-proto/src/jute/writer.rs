@@ -15,8 +15,8 @@ pub trait Write {
         self.put(value.as_bytes());
     }
 
-    /// Appends a value, and counts its bytes towards the writer's memory use if the writer tracks that. Use
-    /// [`Write::put_shared`] instead for data stored in a znode, which is in memory anyway and need not be counted.
+    /// Appends a value. If the writer tracks its memory use, the value's bytes count toward the total. Use
+    /// [`Write::put_shared`] instead for znode data, which is in memory anyway and need not be counted.
     fn put_counted(&mut self, value: &Value) {
         self.put_shared(value);
     }

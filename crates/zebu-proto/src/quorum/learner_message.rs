@@ -243,8 +243,8 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
     }
 }
 
-/// Extracts the epoch from a packet's zxid. Refuses an epoch whose top bit is set, because the implementations would
-/// disagree about its order: Java ZooKeeper would treat it as older than all other epochs, and zebu as newer.
+/// Extracts the epoch from a packet's zxid. Refuses an epoch whose top bit is set, because Java ZooKeeper would sort it
+/// before all ordinary epochs, whereas zebu would sort it after them.
 pub(super) fn epoch_of(packet: &QuorumPacket<'_>, field: &'static str) -> Result<Epoch, DecodeError> {
     if packet.zxid.0 < 0 {
         return Err(DecodeError {

@@ -325,12 +325,12 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
     Ok(elements)
 }
 
-/// Reads the optional list of paths in a closeSession transaction. The list may be followed by a digest, so if 12 bytes
-/// remain, they could be either a digest or a list containing one four-byte path. The first integer tells them apart: 2
-/// is a digest version, and 1 is a list length. A two-path list takes at least 14 bytes.
+/// Reads the optional list of paths in a closeSession transaction. An optional digest comes next, so if exactly 12
+/// bytes remain, they could be either a digest or a list containing one four-byte path. The first integer distinguishes
+/// the two: a digest starts with its version, 2, and such a list starts with its length, 1. A two-path list also starts
+/// with 2, but takes at least 14 bytes unless a path is empty.
 ///
-/// Empty paths would make the two cases ambiguous. No ephemeral node can have an empty path, so a list containing one
-/// is refused.
+/// To rule out that ambiguity, a list containing an empty path is refused. No ephemeral node can have such a path.
 fn decode_closed_paths(reader: &mut Reader<'_>) -> Result<Option<Vec<String>>, DecodeError> {
     let rest = reader.rest();
     let digest_only = rest.len() == TxnDigest::BYTES && rest.first_chunk() == Some(&TxnDigest::VERSION.to_be_bytes());

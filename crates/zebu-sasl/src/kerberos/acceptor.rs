@@ -139,8 +139,8 @@ impl Acceptor {
         })
     }
 
-    /// Decrypts a ticket by trying each of the service's keys that has the ticket's encryption type. Ignores the
-    /// ticket's key version number, because older keytabs store only one byte of that number.
+    /// Decrypts a ticket by trying every service key of the matching encryption type. Ignores the ticket's key version
+    /// number, because older keytabs store only one byte of that number.
     fn open(&self, ticket: &Ticket) -> Result<TicketPart, KerberosError> {
         let entries = self.keytab.entries();
         let encrypted = &ticket.encrypted;
@@ -223,8 +223,8 @@ struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number for the server's messages. It starts at the client's sequence number. The protocol requires this
-    /// if the client does not ask for mutual authentication, and allows it if the client does.
+    /// Sequence number for the server's messages. It starts at the client's sequence number, which is always a valid
+    /// choice. Without mutual authentication, the protocol allows no other starting value.
     sequence: u32,
     /// The server's proof of identity, if the client requires one.
     reply: Option<Vec<u8>>,

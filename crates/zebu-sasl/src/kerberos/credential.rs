@@ -218,8 +218,8 @@ impl Credential {
         let part: KdcRepPart =
             message::decode(kind::AS_REP_PART, part).or_else(|_| message::decode(kind::TGS_REP_PART, part))?;
         let granted = part.server.in_realm(part.server_realm);
-        // When asked for another realm's ticket-granting ticket, the KDC may instead return one for an intermediate
-        // realm on the way there.
+        // If the client asked for another realm's ticket-granting ticket, the KDC may instead return one for an
+        // intermediate realm on the trust path.
         let is_fitting = granted == *server || (granted.is_ticket_granting() && server.is_ticket_granting());
         if part.nonce != i64::from(nonce) || !is_fitting || reply.client.in_realm(reply.client_realm) != *client {
             return Err(KerberosError::OtherReply);
@@ -269,8 +269,9 @@ impl Request<'_> {
     }
 }
 
-/// Builds the pre-authentication data: the current time, encrypted to prove to the KDC that the client knows its key.
-/// Uses the client's newest key whose encryption type the KDC listed in `error`.
+/// Builds the pre-authentication data, which proves to the KDC that the client knows its own key. The data is the
+/// current time, encrypted with that key. Prefers keys of the encryption types that the KDC listed in `error`, and
+/// picks the newest one.
 fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, KerberosError> {
     let methods = error
         .data

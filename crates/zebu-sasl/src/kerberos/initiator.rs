@@ -258,7 +258,7 @@ enum State {
         key: Key,
         sequence: u32,
     },
-    /// The client has chosen a security layer. The server may now send only an empty message.
+    /// The client has sent its choice of security layer. The only valid reply from the server is an empty message.
     Chosen,
     Over,
 }

@@ -396,7 +396,7 @@ pub(crate) fn raw(message: &Any) -> der::Result<Vec<u8>> {
     message.to_der()
 }
 
-/// Encodes flags as a 32-bit `BitString`, the minimum length that all implementations accept.
+/// Encodes flags as a 32-bit `BitString`, because not all implementations accept a shorter one.
 pub(crate) fn flags(set: &[usize]) -> der::Result<BitString> {
     let bits = set.iter().fold(0_u32, |bits, flag| bits | 1 << (31 - flag));
     BitString::from_bytes(&bits.to_be_bytes())

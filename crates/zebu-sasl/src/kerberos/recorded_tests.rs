@@ -114,8 +114,8 @@ fn clock_skew_is_refused_with_the_difference() {
     );
 }
 
-/// Flipping a bit in a token must make the exchange fail, unless the bit is in a field that is not signed. Even then,
-/// the client's name must not change.
+/// Flipping a bit in a token must never change the client's authenticated name. If the bit is in a signed field, the
+/// exchange must fail.
 #[test]
 fn changed_token_never_gives_another_name() {
     let recording = Recording::read(NAMES[0]);

@@ -1,8 +1,9 @@
 //! Checks the realms through which a client's ticket has passed: RFC 4120, section 3.3.3.2.
 //!
 //! Any realm on the path could forge the client's name. A cross-realm ticket is therefore accepted only if its path
-//! leads up from the client's realm to a common ancestor and then down to the server's realm. MIT's library does the
-//! same without `capaths`. Usually the KDC has already checked the path and marked the ticket accordingly.
+//! leads up from the client's realm to a common ancestor and then down to the server's realm. MIT's library applies the
+//! same rule unless `capaths` is configured. Usually the KDC has already checked the path and marked the ticket
+//! accordingly.
 
 use super::error::KerberosError;
 

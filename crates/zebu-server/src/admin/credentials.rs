@@ -25,8 +25,8 @@ pub(super) enum Refusal {
     Invalid,
 }
 
-/// Returns whether a request contains a user name and password. If so, it was not forged by a web page on another site,
-/// which would not know them.
+/// Returns whether a request contains a user name and password, without verifying them. Such a request needs no check
+/// for cross-site forgery, because a malicious web page would not know the right password.
 pub(super) fn has_password(headers: &HeaderMap) -> bool {
     let field = headers.get(header::AUTHORIZATION);
     field.is_some_and(|field| field.as_bytes().starts_with(b"digest "))

@@ -1,9 +1,9 @@
 //! Detects cross-site requests. A web page can make a user's browser send requests to the admin port without the user's
 //! knowledge.
 //!
-//! A cross-site page cannot read the response, because the admin server never allows it (CORS), but the request itself
-//! could change state. A site owner can also point the site's host name at this machine, which would let the site's
-//! pages read responses (DNS rebinding).
+//! Such a request could change the server's state. The page normally cannot read the response, because the admin server
+//! never grants cross-origin access (CORS). However, the site's owner can get around that restriction by pointing the
+//! site's host name at this machine (DNS rebinding).
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -28,8 +28,9 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
     origin.is_none() || origin != text("host")
 }
 
-/// Detects DNS rebinding: returns whether `address` is a loopback address but the request's `Host` header contains a
-/// name that does not refer to this machine. `address` is either the admin port's address or the client's.
+/// Detects DNS rebinding: returns whether the request's `Host` header contains a name that is not known to refer to
+/// this machine. The check applies only if `address` is a loopback address. Pass either the admin port's address or the
+/// client's.
 pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool {
     if !address.ip().to_canonical().is_loopback() {
         return false;

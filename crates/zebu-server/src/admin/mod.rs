@@ -138,8 +138,8 @@ fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     })
 }
 
-/// Returns the port numbers that this server needs for clients, metrics and other servers. The admin port is opened
-/// first, so it must not occupy one of them.
+/// Returns the port numbers that this server needs for clients, metrics and other servers. The admin server is not
+/// allowed to use any of them: it starts first, so the other listener would fail to bind.
 fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     let metrics = [config.metrics.http, config.metrics.https].into_iter();
     let metrics = metrics.filter(|_| config.metrics.is_enabled);
@@ -166,8 +166,8 @@ fn without_secrets(text: &str) -> String {
         // A commented-out line may contain a secret too.
         let start = line.trim_start_matches([' ', '\t', '\u{c}', '#', '!']);
         let key = start.split(['=', ':', ' ', '\t', '\u{c}']).next().unwrap_or_default();
-        // Also hide the value if the key contains a backslash. With escape sequences, the key of a secret setting can
-        // be spelled in a way that `is_secret` does not recognize.
+        // Treat any key that contains a backslash as secret. With escape sequences, the key of a secret setting can be
+        // spelled in a way that `is_secret` does not recognize.
         let is_secret = is_secret(key) || key.contains('\\');
         match (hides_next, is_secret) {
             (true, _) => {}
@@ -332,8 +332,8 @@ mod tests {
         assert_eq!(without_secrets(text), shown);
     }
 
-    /// A failed TLS handshake must be logged with its cause. The test does not capture the log. It looks for the error
-    /// in `client_faults`, which the server uses to avoid logging an error twice.
+    /// A failed TLS handshake must be logged with its cause. Instead of capturing the log, the test looks in
+    /// `client_faults`, where the server remembers logged errors to avoid repeating them.
     #[test]
     fn failed_handshake_is_logged_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();

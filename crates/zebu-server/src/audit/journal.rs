@@ -17,8 +17,8 @@ use crate::clock;
 use crate::config::Audit;
 
 /// Queue capacity in bytes. If the queue is full, the node thread (which processes all writes) blocks until the audit
-/// thread catches up. This is unlikely, because the audit thread handles a request ten times as fast and never waits
-/// for a disk.
+/// thread catches up. The queue is unlikely to fill up, because the audit thread handles requests ten times as fast as
+/// the node thread and never waits for a disk.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 /// How long the audit thread sleeps after draining the queue, unless many new entries arrive. This keeps wakeups rare
 /// without delaying the audit log much.

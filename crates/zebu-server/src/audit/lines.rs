@@ -40,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// The operation in this client's last successful log line, such as `setData`. Clients often repeat an operation,
-    /// so the fixed part of that line is cached in `success` until the operation changes.
+    /// This client's last successful operation, such as `setData`. Clients often repeat an operation, so `success`
+    /// caches the fixed part of the log line until the operation changes.
     operation: &'static str,
     success: Vec<u8>,
 }

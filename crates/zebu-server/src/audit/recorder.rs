@@ -16,8 +16,8 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// How long a session must go without a write before the recorder drops the session's state, in milliseconds. This also
-/// cleans up after closed connections, whose last requests may never become transactions.
+/// The recorder drops a session's state after this many milliseconds without a write. Pending requests are dropped with
+/// it, since the last requests on a closed connection may never become transactions.
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If the recorder is tracking more sessions than this, it drops a session's state as soon as the session has no
 /// requests in flight.

@@ -26,8 +26,9 @@ pub(super) struct Session {
     /// The position of the last finished request's log text within the `targets` buffer. All text before this range is
     /// no longer needed.
     target: Range<usize>,
-    /// The client's details for the audit log. Each request is logged with the identities that the client had when
-    /// sending it, so this field is updated as requests finish.
+    /// The client's details for the audit log, as of the last finished request. A change of identities takes effect
+    /// here only when the next request sent after it finishes. That way, each request is logged with the identities
+    /// that the client had when sending it.
     client: Client,
 }
 
@@ -139,7 +140,8 @@ impl Session {
     }
 
     /// Removes the text of finished requests from the `targets` buffer. If requests are still pending, their text has
-    /// to be moved to the front. In that case, nothing is removed until a large part of the buffer can be reclaimed.
+    /// to be copied to the front. To limit this copying, removal is then put off until it frees a large part of the
+    /// buffer.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {

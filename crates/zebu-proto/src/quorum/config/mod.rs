@@ -91,9 +91,9 @@ impl QuorumConfig {
 
     /// A server's voting weight. A server with weight 0 cannot be elected.
     ///
-    /// Without groups, every server has weight 1, even an unknown server. With groups, a voter with no configured
-    /// weight has weight 1. Any other server with no configured weight has weight 0; Java ZooKeeper throws a
-    /// `NullPointerException` in that case.
+    /// Without groups, every server has weight 1, even an unknown server. With groups, the weight is configurable. It
+    /// defaults to 1 for voters and to 0 for all other servers. (Java ZooKeeper has no default for non-voters, and
+    /// throws a `NullPointerException`.)
     #[must_use]
     pub fn weight(&self, sid: Sid) -> u64 {
         if !self.is_hierarchical() {

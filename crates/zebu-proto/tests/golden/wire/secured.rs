@@ -45,8 +45,9 @@ fn token(s: &Script<'_>, name: &str, direction: Direction) -> String {
     String::from_utf8(reader.buffer("token").unwrap().unwrap().into()).unwrap()
 }
 
-/// Checks the first two SASL tokens: the client's empty token and the server's challenge. Returns the client's
-/// response, leaving its frame for a later check.
+/// Checks the start of a SASL exchange, in which the client sends an empty token and the server replies with a
+/// challenge. Returns the client's response to the challenge. The frame that contains the response is not consumed, so
+/// the caller still has to check it.
 fn challenge_and_response(s: &mut Script<'_>, name: &str) -> String {
     s.request(name, 1, &Request::Sasl { token: b"" });
     let challenge = token(s, name, Direction::Reply);
