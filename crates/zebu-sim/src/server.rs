@@ -22,7 +22,7 @@ pub(crate) use self::machine::{Conditions, Kept, Machine, Stop};
 pub(crate) use self::steps::{Packet, Step};
 use crate::{Bug, Random};
 
-/// Marker file on a new server's disk. If the disk is empty and lacks this file, the server has lost its data.
+/// Marker file that identifies a new server. A server that has neither data nor this file has lost its data.
 pub(crate) const NEW_SERVER_MARKER: &str = "/data/initialize";
 
 /// A running process.
@@ -73,8 +73,8 @@ impl Process {
         }
         let (tree, recovered, recent) = load(&store)?;
         setup.peer.is_untrusted = !recovered.trustworthy;
-        // A server that has lost its data must not write this empty snapshot. At the next start, the server would find
-        // a valid snapshot and wrongly conclude that its data is intact.
+        // Write the initial empty snapshot, unless the server has lost its data. At its next startup, such a server
+        // would find a valid snapshot and wrongly conclude that its data is intact.
         if recovered.needs_snapshot && recovered.trustworthy {
             write_snapshot(&store, &dump(&mut Tree::new(Settings::default())))?;
         }

@@ -130,8 +130,7 @@ impl Outputs<Socket> for Outbox {
         let in_flight = conn.0.in_flight.get().checked_sub(1);
         conn.0.in_flight.set(in_flight.expect("nothing is answered twice"));
         if let Some(session) = conn.handle() {
-            // Refresh the session. The client was waiting for this server, so a slow reply must not cause the session
-            // to expire.
+            // Refresh the session, so that time spent waiting for a slow reply does not count towards its timeout.
             session.touch(self.now);
         }
     }

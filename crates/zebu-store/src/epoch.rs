@@ -37,8 +37,8 @@ pub struct Epochs {
     pub current: Epoch,
 }
 
-/// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. A Java server may find at startup that
-/// its last transaction is from a later epoch than `currentEpoch`. It then takes the epoch from this file.
+/// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. At startup, a Java server falls back
+/// on this file if its last transaction is from a later epoch than `currentEpoch`.
 const ANNOUNCEMENT: &str = "currentEpoch.tmp";
 
 impl Store {
@@ -136,10 +136,10 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so save time: one directory sync covers both `currentEpoch` and
-        // `zebu.expected-log`. A power failure may keep one update and lose the other. Neither case loses data, because
-        // the leader's transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and raises
-        // an outdated `currentEpoch` to the last transaction's epoch.
+        // Use a single directory sync for both `currentEpoch` and `zebu.expected-log`, because clients are waiting for
+        // the new leader. After a power failure, only one of the two updates may survive. No data is lost either way,
+        // because the leader's transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and
+        // raises an outdated `currentEpoch` to the last transaction's epoch.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;
@@ -168,7 +168,7 @@ fn read_number(disk: &dyn Disk, path: &Path) -> Result<Option<i64>, StoreError> 
     if !disk.exists(path).map_err(read)? {
         return Ok(None);
     }
-    // The longest possible number has 20 characters, so a line that fills this buffer is not a valid number.
+    // This buffer is large enough for any valid number, which has at most 20 characters.
     let mut bytes = [0; 64];
     let count = disk
         .open(path)

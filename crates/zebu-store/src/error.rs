@@ -93,7 +93,7 @@ pub enum StoreError {
         /// Why the newest snapshot could not be loaded.
         newest: Box<Self>,
     },
-    /// A snapshot is damaged and an older one can be loaded, but the log lacks transactions between the two.
+    /// A snapshot is damaged. An older one can be loaded, but the log lacks some of the transactions between the two.
     #[error(
         "{damaged}; an older snapshot can be loaded, but the log lacks the transactions from there to {zxid}{}",
         replacement(damaged)

@@ -47,9 +47,9 @@ impl Shared {
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Makes `currentEpoch` safe against a crash while a snapshot from a later epoch is installed. `epoch` is the
-    /// snapshot's epoch. The file and the data cannot be replaced in one atomic step. A restart must find the right
-    /// epoch whether the old data or the new snapshot survives.
+    /// Prepares `currentEpoch` for installing a snapshot from a later epoch, `epoch`. The epoch file and the data
+    /// cannot be replaced in one atomic step, yet a restart after a crash must find the right epoch, whether the old
+    /// data or the new snapshot survives.
     ///
     /// Without `currentEpoch`, zebu and Java ZooKeeper use the epoch of the last transaction. So if the file merely
     /// repeats that epoch, this method removes the file. Otherwise the file must stay, and this method writes the

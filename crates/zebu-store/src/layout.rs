@@ -14,9 +14,8 @@ pub(crate) const VERSION_DIR: &str = "version-2";
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 /// Suffix that Java ZooKeeper uses for incomplete files.
 const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
-/// Suffix that early versions of zebu (format 1) gave to files while writing them. The suffix does not hide a snapshot
-/// from Java ZooKeeper. If the snapshot is complete, a Java server may have loaded it and logged more transactions on
-/// top of it.
+/// Suffix that early versions of zebu (format 1) gave to files while writing them. Java ZooKeeper ignores the suffix,
+/// so a Java server may have loaded a complete snapshot with such a name and logged more transactions on top of it.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
 /// Suffix that early versions of zebu (format 1) gave to a snapshot received from a leader. The snapshot kept this
 /// suffix until the older files had been removed.

@@ -113,8 +113,8 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Scan the file from its first transaction, even though the requested range may start later. This also detects
-        // gaps in the earlier part of the file.
+        // Scan the file from its beginning, to find the last transaction at or before `after`. A gap in this earlier
+        // part of the file also causes the range to be rejected.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {
@@ -173,8 +173,8 @@ impl Store {
         }))
     }
 
-    /// Returns how many bytes of the log a learner may be sent. A learner that needs more gets a snapshot instead. The
-    /// limit is `factor` (`zookeeper.snapshotSizeFactor`) multiplied by the size of the newest snapshot. A factor of 0
+    /// Returns the maximum number of log bytes to send to a learner. A learner that needs more gets a snapshot instead.
+    /// The limit is `factor` (`zookeeper.snapshotSizeFactor`) times the size of the newest snapshot. A factor of 0
     /// means no limit. Returns 0 if the factor is negative or there is no snapshot.
     ///
     /// # Errors

@@ -39,8 +39,8 @@ impl Store {
             purged.bytes += len;
             path
         };
-        // Delete snapshots before log files, and older files before newer ones. Even if the process stops in between,
-        // the remaining files are sufficient for recovery.
+        // Delete snapshots before log files, and older files before newer ones. If the process stops partway through,
+        // the remaining files are then still sufficient for recovery.
         let old_snapshots: Vec<PathBuf> = snapshots
             .into_iter()
             .rev()
@@ -64,8 +64,8 @@ impl Store {
         Ok(purged)
     }
 
-    /// Finds the `retain` newest undamaged snapshots, and returns the zxid of the oldest of them. Returns `None` if
-    /// there are fewer.
+    /// Finds the `retain` newest undamaged snapshots, and returns the lowest zxid among them. Returns `None` if fewer
+    /// than `retain` snapshots are undamaged.
     fn oldest_kept(&self, snapshots: &[SnapshotFile], retain: usize) -> Result<Option<Zxid>, StoreError> {
         let mut good = 0;
         for snapshot in snapshots {

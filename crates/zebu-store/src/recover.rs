@@ -93,8 +93,8 @@ pub struct Recovered {
     pub snapshot: Option<SnapshotFile>,
     /// Number of nodes in the snapshot.
     pub nodes: u64,
-    /// Errors from unreadable snapshots newer than the loaded one. Nothing is lost, because the log contains all their
-    /// transactions.
+    /// One error for each damaged snapshot that recovery skipped before it found a usable one. Nothing is lost, because
+    /// the log contains all the transactions in the skipped snapshots.
     pub damaged_snapshots: Vec<StoreError>,
     /// Last transaction, or 0 in a new database.
     pub last_zxid: Zxid,
@@ -117,8 +117,8 @@ pub struct Recovered {
     pub trustworthy: bool,
 }
 
-/// An incomplete write that was removed from the end or the middle of a log file. No acknowledged transaction is lost:
-/// if the write contained any, they appear again later in the log.
+/// An incomplete write that was removed from the end or the middle of a log file. Any acknowledged transactions in the
+/// removed bytes appear again later in the log, so none are lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// Path of the log file. The file was deleted if it had no complete record.
@@ -197,9 +197,9 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest usable snapshot into `sink`, and returns the newer snapshots that failed to load. Each of those
-    /// is either damaged or was left incomplete by an interrupted write. It is an error if no snapshot loads and at
-    /// least one is damaged. If all snapshots are merely incomplete, this method returns them without an error.
+    /// Loads the newest usable snapshot into `sink`, and returns any newer snapshots that were damaged or incomplete.
+    /// If no snapshot is usable, the result depends on the cause: a damaged snapshot is an error, whereas snapshots
+    /// left incomplete by interrupted writes are simply returned.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
@@ -272,8 +272,8 @@ impl Store {
     }
 
     /// Completes an interrupted snapshot installation left by an early version of zebu (on-disk format 1). `snapshot`
-    /// came from a leader and replaces all other snapshots and logs, so this method deletes them. It deletes nothing if
-    /// a Java server has since logged transactions on top of the snapshot. Returns the log files to replay.
+    /// came from a leader and supersedes all other snapshots and logs. This method deletes those files, unless a Java
+    /// server has since logged transactions on top of the snapshot. Returns the log files to replay.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -619,9 +619,9 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // Remove a snapshot from `lost` once the log has supplied all its data. This is the case when the replay
-        // reaches the snapshot's zxid. That zxid may have no record, for example at the start of an epoch. Passing the
-        // zxid is then enough, provided that the log file's header proves that no transaction is missing.
+        // Remove a snapshot from `lost` once the replay reaches the snapshot's zxid, because the log has then supplied
+        // the same data. Some zxids, such as the start of an epoch, have no record. These count as reached when the
+        // replay moves past them, provided that the log file's header proves that no transaction is missing.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

@@ -32,9 +32,8 @@ impl Store {
     /// Returns whether this server is still waiting for a leader to restore its lost data, according to the marker file
     /// `zebu.refilling`.
     ///
-    /// Deletes the marker and returns `false` if the server has since joined a later epoch. It also does so if the
-    /// operator allows a new database, through `db.autocreate` or the `initialize` file. The caller passes that
-    /// permission as `is_vouched_for`.
+    /// Deletes the marker and returns `false` if the server has since joined a later epoch, or if `is_vouched_for` is
+    /// set. That flag means that the operator allows a new database, through `db.autocreate` or the `initialize` file.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

@@ -80,8 +80,8 @@ impl Store {
         Self::open_with(disk, options, None)
     }
 
-    /// Like [`Store::open`], but leaves it to the caller to sync the parents of the store's directories. The caller can
-    /// then run the sync in parallel with other work. It must sync the returned [`UnsyncedDirs`] before it accepts any
+    /// Like [`Store::open`], but does not sync the parents of the store's directories, so that the caller can sync them
+    /// in parallel with other work. The caller must sync the returned [`UnsyncedDirs`] before accepting any
     /// transaction.
     ///
     /// # Errors

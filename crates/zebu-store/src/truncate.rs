@@ -27,10 +27,10 @@ impl Store {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
         let (last, next) = self.around(to, base)?;
-        // If the server was interrupted while installing a snapshot from a leader, the log may end before that
-        // snapshot's zxid. The transactions in between then exist only in the snapshot, and this server may have
-        // acknowledged them. In that case, refuse to truncate, and keep all data until the leader has sent a full
-        // snapshot.
+        // Refuse to truncate if some of the transactions to keep exist only in a snapshot that would be deleted. This
+        // can happen if the server was interrupted while installing a leader's snapshot, leaving a log that ends before
+        // the snapshot's zxid. The server may have acknowledged those transactions, so it must keep all its data until
+        // the leader has sent a full snapshot.
         let is_only_source =
             |snapshot: &SnapshotFile| snapshot.zxid > to && next.is_none_or(|next| next > snapshot.zxid);
         if last < to && snapshots.iter().any(is_only_source) {
@@ -100,9 +100,8 @@ impl Store {
                 Ok(Some(record)) => record.zxid,
                 Ok(None) => return Ok((last, None)),
                 Err(StoreError::Log(damage)) => match damage.problem {
-                    // The log has a gap if a leader once sent this server a snapshot instead of individual
-                    // transactions. The gap is harmless if the log resumes after the truncation point, because the
-                    // truncation removes that part anyway.
+                    // Ignore a gap if the log resumes after the truncation point, because everything after the gap will
+                    // be removed anyway. Gaps arise when a leader sends a snapshot instead of individual transactions.
                     LogProblem::Gap(next) if next > to => next,
                     _ => return Err(StoreError::Log(damage)),
                 },

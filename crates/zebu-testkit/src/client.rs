@@ -117,7 +117,8 @@ impl Session {
     /// reports that the session has expired.
     ///
     /// # Errors
-    /// If the server cannot be reached or closes the connection, as it does when it has not yet applied `zxid_seen`.
+    /// If the server is unreachable or closes the connection. A server closes the connection if it has not yet applied
+    /// `zxid_seen`.
     pub fn renew(address: SocketAddr, ticket: Ticket, zxid_seen: i64) -> io::Result<Option<Self>> {
         Self::connect(address, ticket, zxid_seen, ANSWER_WITHIN)
     }
@@ -225,8 +226,9 @@ impl Session {
         }
     }
 
-    /// Waits for the reply to a request, sending pings in the meantime as client libraries do. Without pings, a Java
-    /// 3.8.0 follower may hold back its only client's `sync` or write until another request arrives (ZOOKEEPER-4537).
+    /// Waits for the reply to a request, sending pings in the meantime as client libraries do. The pings work around a
+    /// bug in Java 3.8.0: a follower with only one client may hold back a `sync` or a write until another request
+    /// arrives (ZOOKEEPER-4537).
     fn answer(&mut self) -> io::Result<Reply> {
         if self.stream.buffer().is_empty() {
             let pause = Duration::from_millis(u64::try_from(self.ticket.timeout_ms).unwrap_or(0) / 3).max(PAUSE_MIN);

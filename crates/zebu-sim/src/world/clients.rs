@@ -39,8 +39,8 @@ pub(super) struct Client {
     pub(super) session: SessionId,
     password: Vec<u8>,
     timeout_ms: i32,
-    /// Whether the session was created by a server without a leader. Such sessions exist only on the server that
-    /// created them.
+    /// Whether the session was created by a server that had no leader at the time. Such a session exists only on that
+    /// server.
     is_read_only: bool,
     /// The zxid of the latest state that the client has seen.
     seen: Zxid,
@@ -330,8 +330,7 @@ impl World {
         match self.random.below(60) {
             0 => return self.hang_up(number),
             1 | 2 => {
-                // The connection breaks right after these requests are sent. The client reconnects before they are
-                // complete.
+                // Send some requests, break the connection, and reconnect while the requests are still in progress.
                 let mut requests = Vec::new();
                 self.requests_by_chance(number, &mut requests);
                 self.ask(number, requests);
@@ -707,9 +706,9 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
-                // Some clients restart their xid numbering on each connection. For these, the error reply may belong to
-                // a request with the same xid from an earlier connection, so it does not prove that this write was
-                // refused. See `Learning::requester_of` in `zebu-node`.
+                // Check that the refused write never takes effect. Skip this check if the client restarts its xids on
+                // each connection, because the error may belong to an earlier connection's request with the same xid.
+                // See `Learning::requester_of` in `zebu-node`.
                 self.write_refused(asked.at, data.filter(|_| !counts_anew(number)))?;
             }
             What::Write { data, names_path } => {

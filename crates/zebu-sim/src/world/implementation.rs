@@ -55,9 +55,9 @@ impl Private {
 }
 
 impl World {
-    /// Chooses whether a server restarts as zebu or as simulated Java ZooKeeper, and prepares its files accordingly.
-    /// Always returns the state that Java would load from the disk. `check_meaning` later compares this with the state
-    /// that the server actually loaded.
+    /// Chooses whether a server restarts as zebu or as simulated Java ZooKeeper, and prepares its files accordingly. In
+    /// either case, returns the state that Java would load from the disk. `check_meaning` later compares it with what
+    /// the server actually loaded.
     pub(super) fn choose_implementation(&mut self, index: usize) -> Result<Standing, Refusal> {
         let wants_java = self.plan.is_mixed && self.random.once_in(3);
         let server = &mut self.servers[index];
@@ -122,9 +122,8 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // Zebu is running, so switch to the harsher kind of power failure, in which any unsynced sector can be
-            // lost. Under a Java server, only the end of a file can be lost. The switch is safe now, because zebu
-            // synced the log during recovery.
+            // While zebu runs, allow a power failure to lose any unsynced sector, rather than only the end of a file.
+            // This cannot leave gaps in what a Java server wrote earlier, because zebu synced the log during recovery.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -145,8 +144,8 @@ impl World {
         Ok(())
     }
 
-    /// Called just before a server saves a tree from the leader. Remembers the tree or its file name if the injected
-    /// fault needs it later.
+    /// Remembers a tree from the leader, or its snapshot's path, if an injected fault will need it later. Called just
+    /// before the server saves the tree.
     pub(super) fn note_installation(&mut self, index: usize, dump: Dump) {
         let bug = self.plan.bug;
         let server = &mut self.servers[index];
@@ -240,8 +239,7 @@ fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     }
 }
 
-/// Returns whether the file `zebu.expected-log` is up to date and requires the log file `name` to exist. `note` is the
-/// contents of `zebu.expected-log`.
+/// Returns whether `note`, the contents of `zebu.expected-log`, is up to date and names the log file `name`.
 fn is_current(disk: &SimDisk, note: &str, name: &str) -> bool {
     let accepted = disk.contents(&Path::new(java::DIR).join("acceptedEpoch"));
     let accepted = String::from_utf8(accepted.unwrap_or_default()).unwrap_or_default();

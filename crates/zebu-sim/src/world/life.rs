@@ -17,8 +17,9 @@ impl World {
         if self.servers[index].process.is_some() {
             return Ok(());
         }
-        // If a server's wall clock is set back, the server can restart with the same start timestamp as before. As in
-        // Java ZooKeeper, it would then reuse session ids, so advance the clock until the timestamp is unique.
+        // Advance the wall clock until the server's start time differs from all its earlier start times. After the
+        // clock has been set back, a start time could otherwise repeat, and the server would reuse session ids (as in
+        // Java ZooKeeper).
         while !self.started_at.insert((index, self.now_at(index).wall.0)) {
             self.servers[index].wall_ahead += 1;
         }
@@ -151,8 +152,8 @@ impl World {
         }
     }
 
-    /// Stops a process whose disk has failed. If the disk is healthy, the error is a bug and is reported as a
-    /// violation.
+    /// Handles a storage error. If the simulator caused the error, stops the process and schedules its restart. Any
+    /// other storage error is a bug and is reported as a violation.
     fn disk_failed(&mut self, index: usize, error: &StoreError) -> Outcome<()> {
         let disk = &self.servers[index].disk;
         let has_failed = disk.has_failed();

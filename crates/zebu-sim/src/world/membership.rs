@@ -100,9 +100,9 @@ impl World {
 
     // Invariants.
 
-    /// Checks that a newly started server is aware of the last membership change in its log (invariant I10). An unaware
-    /// server would count votes using the old membership. As leader, it could then commit the change without a quorum
-    /// of the new members.
+    /// Checks that a newly started server is aware of the last membership change in its log (invariant I10). Otherwise,
+    /// the server would count votes using the old membership. As leader, it could then commit the change without a
+    /// quorum of the new members.
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
@@ -136,8 +136,9 @@ impl World {
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // This is not a new configuration. A deposed leader may activate a configuration late, after its successor
-            // has already done so. That is harmless. It is a violation only if this configuration never took effect.
+            // Activating an old configuration is a violation unless that configuration has taken effect before. A
+            // repeat is harmless: a deposed leader may activate a configuration after its successor has already done
+            // so.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {

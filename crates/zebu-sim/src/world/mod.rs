@@ -369,7 +369,8 @@ impl World {
             let sid = self.servers[index].sid;
             let expected = self.checker.state();
             let Kept { committed, next } = self.servers[index].kept.borrow().clone();
-            // A power failure can leave behind an old configuration file that was about to be removed.
+            // The server must not keep a pending configuration that never took effect. Check only versions newer than
+            // the committed one, because a power failure can prevent an obsolete file from being removed.
             let lost = next.map(|next| next.version).filter(|next| *next > committed.version);
             if let Some(lost) = lost.filter(|lost| !self.configs.contains(lost)) {
                 return Err(self.violation(format!("server {sid} counts on list {lost}, which was lost (I10)")));

@@ -381,7 +381,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection, but notifies only one end. The parameter `by` is the end that is not notified.
+    /// Breaks a connection without notifying the process `by`. Only the other end is notified.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

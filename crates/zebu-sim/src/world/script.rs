@@ -426,7 +426,7 @@ impl Ensemble {
         self.world.go(client, index);
     }
 
-    /// Silences a client for `ms` milliseconds. The client keeps its session.
+    /// Makes a client stay silent for `ms` milliseconds, without closing its session.
     pub fn silence(&mut self, client: usize, ms: u64) {
         self.world.clients[client].silent_until = self.world.now + ms;
     }

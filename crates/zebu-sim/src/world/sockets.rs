@@ -49,8 +49,9 @@ impl World {
         Some(conn)
     }
 
-    /// Chooses a message's delivery time, and returns it in milliseconds from now. The result is the sender's delay,
-    /// `ms`, plus the network delay. `end` identifies the receiver: 0 for the server, 1 for the client.
+    /// Chooses a message's delivery time, and returns it in milliseconds from now. The delay is the sender's own delay,
+    /// `ms`, plus a random network delay, but a message never overtakes an earlier one. `end` identifies the receiver:
+    /// 0 for the server, 1 for the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
         let at = self.now + ms + self.random.between(1, 6);
         let line = self.lines.get_mut(&conn)?;
@@ -82,7 +83,7 @@ impl World {
         }
     }
 
-    /// Closes all of a stopped process's client connections. The clients notice the close.
+    /// Closes all client connections to a stopped process, and notifies the clients.
     pub(super) fn close_sockets(&mut self, side: Side) {
         let of_it = |line: &Line| line.is_open && line.server == side;
         let conns: Vec<ConnId> = self

@@ -110,8 +110,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // Events for a busy server wait until `busy_until`, but a simulated operator calls the server directly, even
-        // while it is busy. Such a call must not lower `busy_until`, or new messages would overtake the waiting ones.
+        // Never lower `busy_until`: events are already waiting for that time, and new ones would overtake them. The
+        // server may still be busy here, because a simulated operator calls it directly instead of waiting.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps.drain(..) {
@@ -178,8 +178,8 @@ impl World {
         }
     }
 
-    /// Carries out an action that a server's protocol code requested. `ms` is how long that code had been running at
-    /// the time, in virtual milliseconds.
+    /// Carries out an action that a server's protocol code requested. `ms` is how long the code had been running when
+    /// it made the request, in virtual milliseconds.
     fn carry_out(&mut self, side: Side, ms: u64, step: Step) -> Outcome<()> {
         let index = side.server;
         self.trace(index, || format!("{:.200}", format!("{step:?}")));
@@ -347,9 +347,8 @@ impl World {
         })
     }
 
-    /// Reads the transactions that a learner is missing from the leader's log. If `read.may_be_declined` is set, there
-    /// is a 50% chance that the simulator pretends there are too many to send. The learner then gets a snapshot
-    /// instead.
+    /// Reads the leader's log to get the transactions that a learner lacks. If `read.may_be_declined` is set, the
+    /// simulator pretends half of the time that there are too many to send. The learner then gets a snapshot instead.
     pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
         let is_too_much = read.may_be_declined && self.random.once_in(2);
         let is_long = self.random.once_in(2);

@@ -48,7 +48,7 @@ impl World {
         };
         let epoch = link.wrong.peer_last.epoch();
         match kind {
-            // Imitate a Java leader, which sometimes tells a learner to truncate its log back to the first zxid of an
+            // Imitate a Java leader, which sometimes orders a learner to truncate its log back to the first zxid of an
             // epoch.
             Some(PacketType::Trunc) if cuts_at_epoch_starts && zxid.epoch() < epoch => {
                 let zxid = Zxid::epoch_start(epoch);

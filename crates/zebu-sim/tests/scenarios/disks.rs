@@ -50,8 +50,8 @@ fn ensemble_survives_a_disk_failure_at_each_operation() {
     }
 }
 
-/// The servers elect a new leader and save its epoch in their epoch files. In each run, a crash interrupts them at a
-/// different disk operation, so that only some of the files are updated.
+/// The leader fails, and the other servers crash while saving the new epoch, so only some of their epoch files may be
+/// updated. In each run, they crash at a different disk operation.
 #[test]
 fn ensemble_survives_crashes_between_epoch_file_writes() {
     for operation in 0..30 {
@@ -215,7 +215,7 @@ fn a_server_with_a_stalled_disk_makes_way_for_others() {
 }
 
 /// An operator stops a learner while the leader's clients write continuously. New proposals keep arriving before the
-/// learner's disk has finished the previous ones, but the learner must still stop promptly.
+/// learner has finished logging the previous ones, but it must still stop promptly.
 #[test]
 fn a_learner_stops_promptly_while_clients_write_through_other_servers() {
     /// How long each write to the learner's disk takes.

@@ -266,8 +266,8 @@ fn a_wiped_voter_does_not_vote() {
     holds(plan(3), scenario, &[Bug::WipedVotes]);
 }
 
-/// A leader's disk is wiped, and it restarts before its followers notice, so they still report it as their leader. It
-/// must not lead again, because it could form a quorum with a follower that has no data either.
+/// A leader restarts with a wiped disk. Its followers have not noticed the restart, and still report it as their
+/// leader. The wiped server must not lead again, because it could form a quorum with another server that has no data.
 #[test]
 fn a_wiped_leader_does_not_lead_its_former_followers() {
     let scenario = |seed: u64, plan: Plan| {

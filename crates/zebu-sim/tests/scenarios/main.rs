@@ -25,7 +25,7 @@ fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
     }
 }
 
-/// Checks that a scenario passes without faults, and that it fails with each of these injected faults.
+/// Checks that a scenario passes normally, and that it detects each bug in `faults` when that bug is injected.
 fn holds(plan: Plan, scenario: impl Fn(u64, Plan) -> Result<(), Violation>, faults: &[Bug]) {
     with_seeds(|seed| scenario(seed, plan));
     for bug in faults {

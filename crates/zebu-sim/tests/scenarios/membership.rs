@@ -26,7 +26,8 @@ enum Failing {
     Keeper(u64),
 }
 
-/// Requests a membership change, and makes the server given by `failing` fail `ms` milliseconds later.
+/// Requests a membership change, and injects the failure that `failing` describes. `Failing::Keeper` strikes while the
+/// configuration is being saved. The other failures occur `ms` milliseconds after the request.
 fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, changing())?;
     ensemble.run_for(1500)?;

@@ -105,8 +105,8 @@ fn a_quorum_forms_although_it_needs_a_large_snapshot() {
     holds(plan, scenario, &[Bug::TransfersIgnored]);
 }
 
-/// While a server is paused, messages from other servers wait in its sockets. The server must not treat the senders as
-/// silent.
+/// While a leader is paused, messages from other servers wait in its sockets. On resuming, the leader must read them
+/// before checking timeouts, or it would conclude that the senders had been silent.
 #[test]
 fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
     let scenario = |seed: u64, plan: Plan| {

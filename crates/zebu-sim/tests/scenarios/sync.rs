@@ -91,8 +91,8 @@ fn a_diff_never_spans_a_gap_in_the_log() {
     holds(plan(5), scenario, &[Bug::HoleInLogOnDisk]);
 }
 
-/// A follower returns while the leader is continuously proposing and committing transactions, so some arrive before
-/// `NEWLEADER`, some after it, and some around `UPTODATE`.
+/// A follower rejoins while the leader is continuously proposing and committing transactions. The follower receives
+/// some of them before `NEWLEADER`, some after it, and some around the same time as `UPTODATE`.
 fn comes_back_under_load(seed: u64, plan: Plan) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, plan)?;
     let leader = ensemble.leader()?;

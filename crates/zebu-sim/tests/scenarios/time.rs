@@ -227,8 +227,8 @@ fn voters_leave_a_leader_before_its_epoch_begins() {
     }
 }
 
-/// A follower takes almost `initLimit`, or longer, to receive and log its missing transactions. The ensemble serves
-/// clients without this follower until it eventually joins.
+/// A rejoining follower is paused for slightly less than `initLimit` in some runs, and for longer in others. The
+/// ensemble serves clients without this follower until it catches up.
 #[test]
 fn ensemble_tolerates_a_follower_that_is_slow_to_adopt_the_history() {
     for pause_ms in [3500, 3900, 4000, 4100, 6000] {

@@ -58,14 +58,14 @@ impl FileEnd {
 /// Options for reading a log file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadRules {
-    /// Maximum record body length, in bytes. Longer records are treated as damage.
+    /// Maximum length of a record's body, in bytes. A record that declares a greater length is considered corrupt.
     pub(crate) record_bytes_max: usize,
     /// First zxid of the log file named in `zebu.newest-log`. That log file is known to have flush marks, the trailers
     /// that zebu writes after each batch of records.
     pub(crate) marked: Option<Zxid>,
-    /// Whether to skip a partial write left by a Java server. It is skipped only if the record after it has the next
-    /// expected zxid. When the disk is full, Java ZooKeeper writes as much of its buffer as fits, and later appends the
-    /// whole buffer again. Java ZooKeeper itself cannot read the resulting file ("Unreasonable length").
+    /// Whether to skip partial writes left by a Java server. When the disk is full, Java ZooKeeper writes as much of
+    /// its buffer as fits, and later appends the whole buffer again. Java ZooKeeper itself cannot read the resulting
+    /// file ("Unreasonable length"). A partial write is skipped only if the next complete record has the expected zxid.
     pub(crate) rejoins: bool,
 }
 
@@ -75,10 +75,10 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // A power failure can leave unwritten sectors between records. The reader tolerates such gaps only in a file
-        // that zebu wrote, and reports them as damage in any other file. Zebu's trailer after each batch normally
-        // identifies its files, but the trailer can be lost too. So also read `zebu.newest-log`, which names the last
-        // log file that zebu created.
+        // Read `zebu.newest-log` to find out which log file zebu created last. This matters because a power failure can
+        // leave unwritten sectors between records, and the reader tolerates such gaps only in files that zebu wrote.
+        // The trailer that zebu writes after each batch normally identifies those files, but it may have been lost in
+        // the same power failure.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -297,9 +297,9 @@ impl LogFileReader {
         }))
     }
 
-    /// Skips a partial write that a Java server left at `offset`, and returns whether it did. Only recovery enables
-    /// this, through `ReadRules::rejoins`. The next complete record must have the next consecutive zxid, which proves
-    /// that no transaction is lost.
+    /// Tries to skip a partial write that a Java server left at `offset`, and returns whether it succeeded. To ensure
+    /// that no transaction is lost, the next complete record must continue the zxid sequence without a gap. Does
+    /// nothing unless `ReadRules::rejoins` is set, which is the case only during recovery.
     fn rejoin(&mut self, offset: u64) -> Result<bool, StoreError> {
         let is_java =
             self.rules.marked != Some(self.log.first) && self.mark_before(self.end_of_data(offset)?)?.is_none();

@@ -11,8 +11,9 @@ use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
 
-/// Maximum number of recent record positions to remember for detecting duplicate records. Java ZooKeeper may log
-/// records twice when it synchronizes with a leader, but never more records than it received in that synchronization.
+/// Maximum number of recent record positions to remember for detecting duplicates. Recent positions are enough: a Java
+/// server may log records twice when it synchronizes with a leader, but it never repeats more records than it received
+/// during that synchronization.
 const REMEMBERED_RECORDS_MAX: usize = 65_536;
 
 /// Returns whether transaction `next` may follow `last` in a log: it must be either the next in the same epoch or the
@@ -206,7 +207,8 @@ impl LogIterator {
         &self.skipped
     }
 
-    /// The last log file and how it ends. Valid only once the end of the log has been reached.
+    /// Returns the last log file, and whether it ends cleanly, ends in a partial record, or lacks a header. Call this
+    /// only after the iterator has reached the end of the log.
     pub(crate) fn tail(&self) -> Option<(&LogFile, FileEnd)> {
         Some((self.files.last()?, self.tail?))
     }

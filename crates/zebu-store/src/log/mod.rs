@@ -37,7 +37,7 @@ const END_MARK: u8 = b'B';
 /// Minimum record body length, which is the size of a transaction header.
 const BODY_BYTES_MIN: usize = zebu_proto::txn::TxnHeader::BYTES;
 
-/// Returns whether a record only reports that a request failed (`OpCode.error`).
+/// Returns whether `body` holds an error transaction (`OpCode.error`), which records a failed request.
 fn is_failure(body: &[u8]) -> bool {
     body.get(28..BODY_BYTES_MIN) == Some(&(-1_i32).to_be_bytes())
 }

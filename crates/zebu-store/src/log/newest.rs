@@ -85,8 +85,8 @@ impl ExpectedLog {
 }
 
 impl Shared {
-    /// Writes the name of the log file that starts at zxid `first` to `zebu.newest-log`. This tells recovery that the
-    /// log file has flush marks, the batch trailers described in `mark.rs`. The log file must already be durable.
+    /// Records in `zebu.newest-log` that zebu created the log file starting at zxid `first`. Recovery then knows that
+    /// the log file has flush marks, the batch trailers described in `mark.rs`. The log file must already be durable.
     pub(super) fn note_newest_log(&self, first: Zxid) -> Result<(), StoreError> {
         self.write_whole(
             &self.log_dir,
@@ -137,8 +137,8 @@ impl Shared {
         let text = ExpectedLog { first, accepted }.to_text();
         match write(self, &self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
             Ok(()) => *expected = Some(first),
-            // The disk that holds the snapshots is full, so `zebu.expected-log` cannot be updated. Its old contents
-            // remain valid. Keep logging, because the log may be on a different disk.
+            // The snapshot disk is too full to update `zebu.expected-log`. Ignore the error: the file's old contents
+            // remain valid, and the log may be on a different disk that still has space.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => {}
             Err(error) => return Err(error),
         }
@@ -167,8 +167,8 @@ impl Shared {
         }
     }
 
-    /// Returns an error if the newest log file is missing and no snapshot contains its transactions, because
-    /// acknowledged transactions are then lost. `base` is the zxid of the newest snapshot.
+    /// Checks that the newest log file has not gone missing, since it may hold acknowledged transactions. A missing
+    /// file is accepted if the newest snapshot, at zxid `base`, covers it.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
         // Accept a missing log file if it starts at or before the snapshot's zxid. The log switches to a new file after
         // each snapshot, so the snapshot normally covers the whole old file. However, a batch that was being written

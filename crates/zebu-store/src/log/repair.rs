@@ -38,9 +38,9 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     cut().map_err(|error| StoreError::io("truncate", path, error))
 }
 
-/// Replaces a log file with a writable copy if this process can read it but not write to it. The file may date from a
-/// time when the server ran as root, or come from a read-only backup. Java ZooKeeper does not need this, because it
-/// never writes to old log files.
+/// Replaces a log file with a writable copy if this process lacks write permission. The file may date from a time when
+/// the server ran as root, or come from a read-only backup. Java ZooKeeper needs no such step, because it never writes
+/// to old log files.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.

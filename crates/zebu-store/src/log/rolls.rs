@@ -21,9 +21,9 @@ impl LogRolls {
         self.after.push(last);
     }
 
-    /// Returns whether transaction `next` must go into a new log file, because a snapshot ends before it. If so, the
-    /// caller must call [`LogWriter::roll`](crate::LogWriter::roll). This method forgets all such snapshots, so each
-    /// causes at most one rollover.
+    /// Returns whether a scheduled rollover is due before transaction `next`. If so, the caller must call
+    /// [`LogWriter::roll`](crate::LogWriter::roll). Clears all rollovers that are due, so each snapshot causes at most
+    /// one.
     pub fn take_due(&mut self, next: Zxid) -> bool {
         let count = self.after.len();
         self.after.retain(|last| *last >= next);

@@ -11,8 +11,8 @@ use super::{END_MARK, HEADER_BYTES, MARK_BYTES_U64, body_zxid, follows, header};
 use crate::store::Shared;
 use crate::{DiskFile, StoreError, layout};
 
-/// Minimum number of preallocated bytes after the last record. If fewer would remain, the file is extended first, as in
-/// Java ZooKeeper.
+/// Minimum number of preallocated bytes after the last record. As in Java ZooKeeper, the file is extended before any
+/// write that would leave less space than this.
 const PREALLOC_MARGIN_BYTES: u64 = 4096;
 /// Size at which buffered records are written to the file. This bounds the memory used by a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;

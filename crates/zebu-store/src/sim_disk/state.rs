@@ -338,9 +338,9 @@ impl State {
         let inode = *self.names.entry(path.into()).or_insert(self.next_inode);
         self.next_inode = self.next_inode.max(inode + 1);
         if self.durable_names.get(path.as_os_str()) != Some(&inode) {
-            // The file's name is not durable yet, possibly because of an unsynced rename. Making only the new name
-            // durable would leave the file with both names after a crash. So make all pending directory changes
-            // durable.
+            // Make the file's name durable, along with all other pending directory changes. The name may come from an
+            // unsynced rename, so persisting it alone could leave the file with both its old and its new name after a
+            // crash.
             self.keep_names(u64::MAX, |_| true);
             self.durable_names.insert(path.into(), inode);
         }
@@ -452,7 +452,7 @@ impl Inode {
     fn tear(&mut self, random: &mut Random, tear: Tear) {
         let changes = std::mem::take(&mut self.changes);
         let pieces: Vec<Change> = changes.iter().flat_map(Change::sectors).collect();
-        // Keep all changes a quarter of the time, none a quarter of the time, and only some of them otherwise.
+        // Choose how many changes survive: all (25% of the time), none (25%), or a random selection (50%).
         let keep = random.below(4);
         let prefix = random.below(pieces.len() as u64 + 1);
         for (index, piece) in pieces.into_iter().enumerate() {

@@ -48,9 +48,8 @@ pub(crate) fn looks_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> Result<bo
     })
 }
 
-/// Returns whether the load error `error` means that a compressed snapshot is truncated rather than damaged. Always
-/// returns `false` for an uncompressed snapshot, because [`looks_whole`] detects truncation in those before they are
-/// loaded.
+/// Returns whether a compressed snapshot that failed to load with `error` is truncated rather than damaged. Always
+/// returns `false` for an uncompressed snapshot, which [`looks_whole`] has already checked for truncation.
 pub(crate) fn is_cut_short(disk: &dyn Disk, snapshot: &SnapshotFile, error: &StoreError) -> bool {
     let StoreError::Snapshot { problem, .. } = error else {
         return false;
@@ -133,7 +132,7 @@ enum Step {
     Last(Result<(), SinkError>),
 }
 
-/// Size of the optional last zxid at the end of a snapshot, including the checksum and terminator that follow it.
+/// Size of the optional snapshot section that holds the last zxid, including the section's checksum and end mark.
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
 
 /// A snapshot's uncompressed bytes and their checksum.

@@ -440,8 +440,8 @@ fn an_incomplete_snapshot_alone_is_not_treated_as_a_new_database() {
             bench.put(&name, &vec![1; len]);
         }
         bench.change(&name, |bytes| bytes.truncate(len / 2));
-        // A server sets `currentEpoch` to the snapshot's epoch only after it has saved the whole snapshot. So this
-        // snapshot was once complete and has since lost data. Recovery must fail.
+        // Recovery must fail if `currentEpoch` has reached the snapshot's epoch. A server updates `currentEpoch` only
+        // after saving the whole snapshot, so the snapshot must have been complete once and truncated later.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
         // A new Java member was interrupted while receiving this snapshot from its leader. The member's initial
@@ -578,8 +578,8 @@ fn a_directory_is_not_trusted_while_it_is_refilled() {
     assert!(!trusted() && !trusted());
     refill(None);
     assert!(trusted());
-    // Java ZooKeeper does not know the marker file `zebu.refilling`, which flags incomplete data, and never removes it.
-    // The marker must be ignored once the server has joined a later epoch.
+    // The marker file `zebu.refilling`, which flags incomplete data, must be ignored once the server has joined a later
+    // epoch. A Java server may have fetched the rest of the data, and would not have removed the marker.
     refill(Some(5));
     follow(6);
     assert!(trusted());

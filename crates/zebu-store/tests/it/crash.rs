@@ -1,4 +1,5 @@
-//! After a fault during any disk operation, recovery finds every acknowledged transaction, and never a partial one.
+//! Injects a fault at each disk operation, and checks that recovery finds every acknowledged transaction and never
+//! returns a partial transaction.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -451,8 +452,9 @@ fn failed_installation_and_two_failed_recoveries_lose_no_history() {
     };
     let install = |store: &Store| install_snapshot(store, new, 3);
     let start = |store: &Store| recover(store).map(drop);
-    // Every operation of the installation fails in turn. The next start then gets an I/O error, and the start after
-    // that a power failure, again at every operation.
+    // Inject three faults in a row: an I/O error while installing the snapshot, another I/O error during the next
+    // startup, and a power failure during the startup after that. Try every combination of disk operations at which the
+    // three faults can occur.
     let steps = (0..).take_while(|operation| fails(&prepare(0), *operation, Fault::Error, &install));
     let mut cases_with_three_faults = 0;
     for first in steps {

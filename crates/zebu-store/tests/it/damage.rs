@@ -192,8 +192,9 @@ fn the_error_names_the_neighbouring_transactions_and_the_remedy() {
     );
 }
 
-/// The second batch covers many sectors, and any of them may be missing after a crash. Complete records after the gap
-/// were never acknowledged. The first batch was flushed, so a missing sector in it is damage.
+/// Zeroes one sector at a time in a log with two batches. A gap in the last batch could result from a crash before that
+/// batch was acknowledged, so recovery truncates the log at the gap. The first batch is known to have been synced, so a
+/// gap there is reported as damage.
 #[test]
 fn a_missing_sector_is_a_torn_write_only_in_the_last_batch() {
     let bench = Bench::new();

@@ -56,8 +56,8 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
     assert_eq!(starts_without_copy, 3);
 }
 
-/// Recovery deletes the log file that `zebu.expected-log` names. It must delete `zebu.expected-log` first, or the next
-/// startup would report the log file as missing.
+/// Recovery deletes a log file that has no complete record. If `zebu.expected-log` names that file, recovery must
+/// delete this marker first, or the next startup would report the log file as missing.
 #[test]
 fn a_log_file_without_a_record_is_removed_although_the_disk_is_full() {
     let bench = Bench::new();

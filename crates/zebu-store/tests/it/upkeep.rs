@@ -261,8 +261,8 @@ fn names_of(store: &zebu_store::Store) -> (usize, usize) {
 }
 
 /// Simulates a power failure at each disk operation while the data is being replaced with a leader's tree. Recovery
-/// must find either the old history or the new state. If the old history extends beyond the new state, its last
-/// transactions may be lost.
+/// must find either the old history or the leader's tree. The old history is allowed to lose transactions that are
+/// newer than that tree.
 #[test]
 fn installing_a_leaders_state_is_atomic() {
     // The local log ends at zxid 40. Try one tree that is older than that and one that is newer. A leader's tree can be

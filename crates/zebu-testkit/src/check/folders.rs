@@ -135,10 +135,9 @@ struct Folder<'a> {
     open_creates: i64,
 }
 
-/// Compares each child list that a client read with the children known to exist at that zxid. An extra or missing child
-/// is not necessarily a violation, because an unanswered request may have created or deleted it. So this function only
-/// adds the observation to that child's history, in the `lives` argument. A later check of that history decides whether
-/// it is a violation.
+/// Compares each child list that a client read with the children known to exist at the time of the read. An extra or
+/// missing child is not necessarily a violation, because an unanswered request may have created or deleted it. Such
+/// mismatches are therefore added to the child's history in `lives`, which is checked later.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -306,9 +305,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks `created`, the total number of child creations that a reply implies. The total must be at least the
-    /// number of creations already known. It may be higher only if unanswered create requests can account for the
-    /// difference.
+    /// Checks a reply which implies that `created` children have been created in total. This number must equal the
+    /// number of known creations, or exceed it by no more than the number of unanswered create requests.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

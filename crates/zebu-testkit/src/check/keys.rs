@@ -255,9 +255,9 @@ impl Lives {
                     history.violation(Property::State, format!("no reason to refuse {}", describe(record)));
                     return;
                 };
-                // The server evaluated this request after applying the earlier requests in the same multi. If any of
-                // them changed this node, the change was rolled back with the multi, so the error says nothing about
-                // the node's real state.
+                // Ignore the error if an earlier request in the same multi changed this node. The error then reflects a
+                // temporary state that was rolled back when the multi failed, and says nothing about the node's real
+                // state.
                 let is_changed = |part: &Request| part.path() == Some(path) && !matches!(part, Request::Check { .. });
                 if !before.iter().any(is_changed) {
                     self.add(path, at(*zxid, what));
@@ -394,8 +394,8 @@ struct Life<'a, 'b> {
     died: i64,
 }
 
-/// The state of an existing node. A field is `None` if it is unknown, because the write that set it got no reply and no
-/// client read the data from that write.
+/// The state of an existing node. `None` marks an unknown value. Values are unknown after a write that got no reply and
+/// whose data was never read.
 #[derive(Clone, Debug)]
 struct State {
     czxid: Option<i64>,
@@ -521,9 +521,8 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // The read must match the replayed state exactly, even if it saw a write that got no reply. Such a write is
-        // already part of the replay: every write stores unique data, so `resolve` recognized the write by its data and
-        // added it.
+        // The read must match the replayed state exactly, even if its data comes from a write that got no reply. Every
+        // write stores unique data, so `resolve` has already identified such a write and added it to the replay.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -560,9 +559,8 @@ impl Life<'_, '_> {
     fn be_of(&mut self, event: &Event, czxid: i64, version: i32) {
         let other = self.state.as_ref().is_some_and(|state| match state.czxid {
             Some(known) => known != czxid,
-            // If the node's czxid is unknown, look for other signs that the reply describes a different node at the
-            // same path: its version is lower than the known one, or it was created after the known node was last
-            // modified.
+            // The known node's czxid is not available for comparison. The reply must still describe a different node at
+            // the same path if it shows a lower version, or a creation later than the known node's last change.
             None => version < state.version || state.mzxid.is_some_and(|mzxid| mzxid < czxid),
         });
         if other {
@@ -633,9 +631,10 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. That takes a
-    /// delete and a create that both got no reply. If both exist, marks them as used and returns true. The new node
-    /// starts at version 0, and `below` is an exclusive upper bound on its version.
+    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. This requires
+    /// an unanswered delete and an unanswered create. If both exist, marks them as used and returns `true`. The
+    /// recreated node's version must be less than `below`. Versions start at 0, so this fails unless `below` is
+    /// positive.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()

@@ -7,7 +7,7 @@ use super::{History, Property, describe};
 use crate::history::{Answer, Outcome, Record, Request};
 use crate::load::worker::{LOCK, LOCKED, number};
 
-/// The range of zxids during which a session held the lock through one of its nodes in the lock queue.
+/// The zxid range during which a session held the lock, because its node was at the head of the lock queue.
 #[derive(Clone, Debug)]
 struct Hold {
     /// Zxid at which the session first saw its own node at the head of the lock queue.
@@ -99,8 +99,8 @@ fn own_nodes(history: &History<'_>) -> BTreeMap<String, i64> {
     history.records.iter().filter_map(made).collect()
 }
 
-/// If the record is a write made while holding the lock, returns the path of the holder's node in the lock queue. Such
-/// a write is a multi that succeeds only if that node still exists.
+/// Returns the path of the lock holder's queue node if `record` is a write protected by the lock. Such a write is a
+/// multi that first checks that the queue node still exists.
 fn fenced_by(record: &Record) -> Option<&str> {
     match record.request.parts() {
         [Request::Check { path, .. }, Request::Set { path: locked, .. }] if locked == LOCKED => Some(path),

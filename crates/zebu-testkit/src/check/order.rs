@@ -16,7 +16,7 @@ pub(super) fn check(history: &mut History<'_>) {
 /// The highest zxid seen in any reply, as a function of time.
 #[derive(Debug)]
 pub(super) struct Answered {
-    /// Pairs of a timestamp and the highest zxid seen in any reply by then, in ascending order.
+    /// `(time, zxid)` pairs in ascending order, where `zxid` is the highest zxid in any reply received up to `time`.
     steps: Vec<(u64, i64)>,
 }
 

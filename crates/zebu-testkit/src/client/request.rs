@@ -175,7 +175,8 @@ pub enum Op {
     },
     /// Reads a node's ACL and Stat.
     GetAcl(String),
-    /// Changes the server list. The reply contains the data (the new list) and Stat of `/zookeeper/config`.
+    /// Changes the server list. The reply contains the new list and the Stat of `/zookeeper/config`, the node that
+    /// stores the list.
     Reconfig {
         /// Comma-separated configuration lines for the servers to add or change.
         joining: Option<String>,

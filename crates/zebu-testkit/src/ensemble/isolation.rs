@@ -15,8 +15,8 @@ use std::sync::OnceLock;
 use anyhow::{Context as _, Result};
 use rustix::io::{FdFlags, fcntl_setfd};
 
-/// Environment variable that marks a process as running in the namespaces created by [`command`]. The process cannot
-/// find this out from the kernel.
+/// Environment variable that marks a process as running in the namespaces created by [`command`]. The marker is needed
+/// because the kernel does not report which program created a namespace.
 const MARK: &str = "ZEBU_XTASK_ISOLATED";
 
 /// Returns whether [`command`] started this process.

@@ -286,7 +286,7 @@ impl Member {
         self.process.as_mut().map_or(Ok(None), Process::ended)
     }
 
-    /// Kills the member's process (SIGKILL), if there is one.
+    /// Kills the member's process with SIGKILL. Does nothing if the member has no process.
     ///
     /// # Errors
     /// If the process cannot be killed.
@@ -295,10 +295,11 @@ impl Member {
         self.process.take().map_or(Ok(()), |mut process| process.kill())
     }
 
-    /// Stops the member's process with SIGTERM, if there is one. A paused process is resumed first.
+    /// Stops the member's process with SIGTERM, resuming it first if it is paused. Does nothing if the member has no
+    /// process.
     ///
     /// # Errors
-    /// If the process does not exit before the `within` timeout expires. It is then killed.
+    /// If the process is still running when the `within` timeout expires. In that case, the process is killed.
     pub fn stop(&mut self, within: Duration) -> Result<Option<ExitStatus>> {
         self.resume()?;
         let Some(mut process) = self.process.take() else {

@@ -180,7 +180,7 @@ impl Ensemble {
     /// limit for each of two steps: electing the leader, and starting the other members.
     pub fn start_led_by(&mut self, leader: usize, within: Duration) -> Result<()> {
         // At first, start only `leader` and just enough other members to form a quorum. No other member can then be
-        // elected, even if the JVM of `leader` is slow to start voting.
+        // elected, even if `leader` is a Java server that is slow to start.
         for member in (0..leader.div_ceil(2)).chain([leader]) {
             self.member(member).start()?;
         }
@@ -209,8 +209,8 @@ impl Ensemble {
         })
     }
 
-    /// Returns the leader's index, as reported by the members. If two members claim to be leader, returns the lower
-    /// index. This can happen when a disconnected leader has not yet noticed that it was replaced.
+    /// Returns the index of the member that claims to be leader. Two members can claim this at once if a disconnected
+    /// leader has not yet noticed that it was replaced. In that case, returns the lower index.
     pub fn leader(&self) -> Option<usize> {
         self.roles().iter().position(|role| *role == Role::Leader)
     }

@@ -35,7 +35,8 @@ pub struct Cut {
 pub enum End {
     /// The host with this index.
     Host(usize),
-    /// All clients together. Valid only as the receiver (`Cut::to`), where it drops a host's replies to its clients.
+    /// All clients as a group. Used to drop a host's replies to its clients, and valid only as the receiver
+    /// (`Cut::to`).
     Clients,
 }
 
@@ -142,9 +143,9 @@ impl Network {
             let file = format!("/proc/sys/net/ipv4/{file}");
             fs::write(&file, value).with_context(|| format!("cannot write {file}"))?;
         }
-        // Give the `lookup local` routing rule a lower priority than the rules that drop packets. By default it has the
-        // highest priority, which would make it impossible to block packets to the clients, since they run in this
-        // namespace.
+        // Move the `lookup local` routing rule after the rules that drop packets. The clients run in this namespace, so
+        // packets to them are local. In its default first position, the rule would deliver those packets before they
+        // could be dropped.
         batch(
             None,
             "link set lo up\nrule add pref 200 lookup local\nrule del pref 0 lookup local\n",
