@@ -45,7 +45,7 @@ pub enum Profile {
     Quick,
     /// Up to 25 minutes: for figures to record
     Full,
-    /// About 25 minutes: many short pairs, to detect small differences between two builds of zebu
+    /// About 30 minutes: many short pairs, to detect small differences between two builds of zebu
     Fine,
 }
 
@@ -78,8 +78,12 @@ pub enum Part {
     Lives,
     /// TLS: throughput, latency and CPU time under load, and new connections per second
     Tls,
-    /// Ensembles of three servers: throughput, latency, CPU time, and how long writes fail after the loss of the leader
+    /// Three servers: throughput, latency and CPU time under load
     Ensemble,
+    /// Three servers: how fast an empty follower receives a million znodes
+    Transfer,
+    /// Three servers: how long writes fail after the loss of the leader
+    Failover,
     /// How much busy clients delay other clients, and how stalled observers affect a leader (zebu only)
     Stalls,
 }
@@ -100,7 +104,12 @@ pub struct Options {
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["java", "contender"])]
     baseline: Option<PathBuf>,
     /// Measure only these parts
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Part::Speed, Part::Lives, Part::Ensemble])]
+    #[arg(
+        long,
+        value_enum,
+        value_delimiter = ',',
+        default_value = "speed,lives,ensemble,transfer,failover"
+    )]
     parts: Vec<Part>,
     /// Number of pairs of measurements (default: set by the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -308,20 +317,16 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
         say("note: other work is running on this machine; ratios suffer less than figures, but both do");
     }
     let mut results = Results::default();
-    if options.parts.contains(&Part::Speed) {
-        speed::measure(&bench, &mut results)?;
-    }
-    if options.parts.contains(&Part::Tls) {
-        tls::measure(&bench, &mut results)?;
-    }
-    if options.parts.contains(&Part::Lives) {
-        lives::measure(&bench, &mut results)?;
-    }
-    if options.parts.contains(&Part::Ensemble) {
-        ensemble::measure(&bench, &mut results)?;
-    }
-    if options.parts.contains(&Part::Stalls) {
-        println!("{}", stalls::measure(&bench)?);
+    for part in &options.parts {
+        match part {
+            Part::Speed => speed::measure(&bench, &mut results)?,
+            Part::Lives => lives::measure(&bench, &mut results)?,
+            Part::Tls => tls::measure(&bench, &mut results)?,
+            Part::Ensemble => ensemble::measure_load(&bench, &mut results)?,
+            Part::Transfer => ensemble::measure_transfers(&bench, &mut results)?,
+            Part::Failover => ensemble::measure_failovers(&bench, &mut results)?,
+            Part::Stalls => println!("{}", stalls::measure(&bench)?),
+        }
     }
     remove(&bench.folder)?;
     if results.is_empty() {
@@ -332,7 +337,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
         profile: format!("{:?}", options.profile).to_lowercase(),
         baseline: bench.name(Seat::Baseline),
         contender: bench.name(Seat::Contender),
-        jvm_flags: bench.jvm_flags(),
+        jvm_flags: options.baseline.is_none().then(|| bench.jvm_flags()),
         zoo_cfg: bench.config()?.lines,
         results,
     };

@@ -66,17 +66,18 @@ impl Loss {
     }
 }
 
-/// Runs all ensemble benchmarks.
-///
-/// # Errors
-/// When a server fails or sends a wrong reply.
-pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
-    throughput(bench, results)?;
+/// Measures how fast an empty follower catches up.
+pub(super) fn measure_transfers(bench: &Bench, results: &mut Results) -> Result<()> {
     for round in 0..bench.plan.life_pairs {
         for seat in Seat::order(round) {
             transfer(bench, seat, results)?;
         }
     }
+    Ok(())
+}
+
+/// Measures how long writes fail after the leader is killed, stopped or frozen.
+pub(super) fn measure_failovers(bench: &Bench, results: &mut Results) -> Result<()> {
     for loss in [Loss::Killed, Loss::Stopped, Loss::Frozen] {
         // Run fewer rounds with a frozen leader, because followers take ten seconds (`syncLimit`) to notice the freeze.
         let rounds = match loss {
@@ -139,7 +140,8 @@ fn pids(ensemble: &Ensemble) -> Vec<u32> {
     ensemble.members().iter().filter_map(Member::pid).collect()
 }
 
-fn throughput(bench: &Bench, results: &mut Results) -> Result<()> {
+/// Runs every workload against each of the two ensembles in turn.
+pub(super) fn measure_load(bench: &Bench, results: &mut Results) -> Result<()> {
     let (mut baseline, _) = start(bench, Seat::Baseline)?;
     let (mut contender, _) = start(bench, Seat::Contender)?;
     let targets = [&baseline, &contender].map(|ensemble| Target {

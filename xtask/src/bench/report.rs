@@ -103,8 +103,8 @@ pub struct Record {
     pub baseline: String,
     /// Name of the contender.
     pub contender: String,
-    /// JVM options.
-    pub jvm_flags: Vec<String>,
+    /// JVM options, or `None` if both servers are zebu.
+    pub jvm_flags: Option<Vec<String>>,
     /// Configuration lines that both servers share.
     pub zoo_cfg: Vec<String>,
     /// The measurements.
@@ -118,11 +118,14 @@ impl Record {
             "# {} beside {}\n\n{}.\n\n",
             self.contender, self.baseline, self.environment
         );
-        let (flags, lines) = (self.jvm_flags.join(" "), self.zoo_cfg.join(" "));
+        if let Some(flags) = &self.jvm_flags {
+            text += &format!("JVM: `{}`. ", flags.join(" "));
+        }
+        let lines = self.zoo_cfg.join(" ");
         // Writing to a String cannot fail.
         let _ = writeln!(
             text,
-            "JVM: `{flags}`. Both: `{lines}`, files on the same disk, profile {}.\n\
+            "Both: `{lines}`, files on the same disk, profile {}.\n\
              Figures are medians over all pairs, with the smallest and largest; a ratio says how many times better {} \
              did. Ratios are listed for up to five pairs; more pairs give the median's 95 % confidence interval.\n",
             self.profile, self.contender
