@@ -177,7 +177,7 @@ impl<O: Outside> Member<O> {
                         && info.config_version > Some(self.peer.members().committed().version) =>
                 {
                     // Source: `LearnerHandler.run`.
-                    self.refuse_learner(out, id, "a later configuration is in force for it")?;
+                    self.refuse_learner(out, id, "the learner has a newer configuration in force")?;
                 }
                 [message] if self.peer.as_observer_master().is_some() => self.observer_said(out, id, message)?,
                 [message] => self.learner_asked(out, id, message)?,
@@ -222,7 +222,7 @@ impl<O: Outside> Member<O> {
                 let why = if is_retired {
                     RETIRED
                 } else {
-                    "it asked for something out of turn"
+                    "the learner sent a request out of turn"
                 };
                 self.refuse_learner(out, id, why)
             }
@@ -291,7 +291,10 @@ impl<O: Outside> Member<O> {
             // is now a voter. It must step down, because some of its transactions are not on disk.
             LeaderEffect::SaveAcceptedEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
-                    peer.step_down("it was elected for a history of which its disk lacks a part", effects);
+                    peer.step_down(
+                        "this server was elected, but part of its history is not on disk",
+                        effects,
+                    );
                 });
             }
             LeaderEffect::SaveAcceptedEpoch(epoch) => {

@@ -221,7 +221,10 @@ impl<O: Outside> Member<O> {
             // the leader instead of acknowledging.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
-                    peer.step_down("it is to vote, and its disk lacks a part of the history", effects);
+                    peer.step_down(
+                        "this server is becoming a voter, but part of its history is not on disk",
+                        effects,
+                    );
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
@@ -257,7 +260,7 @@ impl<O: Outside> Member<O> {
                 out.note(Event::ProposalReceived(proposal.zxid));
                 // This cannot fail, because the transaction was already decoded when it arrived.
                 if let Err(error) = self.node.append(proposal.zxid, &proposal.txn) {
-                    panic!("a transaction of the leader cannot be taken over: {error}");
+                    panic!("cannot accept a transaction from the leader: {error}");
                 }
                 if self.has(Fault::AcknowledgesEarly) && self.role == MemberRole::Looking {
                     self.follow_up(out, |peer, _, effects| peer.flushed(proposal.zxid, effects));

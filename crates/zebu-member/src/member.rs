@@ -602,10 +602,7 @@ impl<O: Outside> Member<O> {
             MemberRole::Leader if self.peer.as_leader().is_some_and(Leader::is_handing_over) => Ok(()),
             MemberRole::Leader => self.ask_peer(out, Peer::hand_over),
             MemberRole::Follower | MemberRole::Observer => self.tell_peer(out, |peer, _, effects| {
-                peer.step_down(
-                    "the disk of this server is too slow for the writes of the ensemble",
-                    effects,
-                );
+                peer.step_down("this server's disk is too slow for the ensemble's write rate", effects);
             }),
             MemberRole::Looking | MemberRole::ReadOnly => Ok(()),
         }

@@ -52,7 +52,7 @@ impl<O: Outside> Member<O> {
                 return self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects));
             }
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_synced => {
-                return self.refuse_learner(out, id, "it asked for something out of turn");
+                return self.refuse_learner(out, id, "the learner sent a request out of turn");
             }
             LearnerMessage::Revalidate { session, .. } => {
                 out.host()

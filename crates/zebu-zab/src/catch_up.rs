@@ -53,7 +53,7 @@ pub(crate) enum SyncKind {
 }
 
 /// Reason for closing a learner's connection when the transactions it needs are no longer in the log ([`Next::Lost`]).
-pub(crate) const LOST: &str = "what it lacks is no longer in the log";
+pub(crate) const LOST: &str = "the transactions that the learner needs are no longer in the log";
 
 /// Limits on concurrent synchronizations. An observer that would exceed a limit is refused and must reconnect.
 /// Followers count towards the limits, but are never refused.
@@ -90,12 +90,12 @@ impl SyncLimits {
             LeaderEffect::SendSnapshot(_) => (
                 SyncKind::Snapshot,
                 self.snapshots,
-                "too many learners are sent the tree at the moment (leader.maxConcurrentSnapSyncs)",
+                "too many learners are already receiving a snapshot (leader.maxConcurrentSnapSyncs)",
             ),
             LeaderEffect::Send(_, LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. }) => (
                 SyncKind::Diff,
                 self.diffs,
-                "too many learners are sent what they lack at the moment (leader.maxConcurrentDiffSyncs)",
+                "too many learners are already catching up (leader.maxConcurrentDiffSyncs)",
             ),
             _ => return None,
         };

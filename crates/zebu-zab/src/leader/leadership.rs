@@ -15,7 +15,7 @@ impl Leader {
     /// if time permits. A leader also hands over automatically when its zxid counter is about to overflow.
     pub(crate) fn hand_over(&mut self, now: Millis, out: &mut Effects) {
         if self.phase != Phase::Broadcast {
-            return self.resign("the server stops before its leadership began", out);
+            return self.resign("the server is stopping before its leadership is established", out);
         }
         if self.handing_over_since.is_none() {
             self.handing_over_since = Some(now);
