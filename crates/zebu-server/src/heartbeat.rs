@@ -44,9 +44,8 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Given that the calling thread was just blocked for `waited_ms`, returns how much of that time the client-serving
-    /// threads were running, in milliseconds. Call this only once per wait, because each call resets the recorded stall
-    /// time.
+    /// Returns how much of the caller's wait of `waited_ms` the client-serving threads spent running rather than
+    /// stalled, in milliseconds. Call this only once per wait, because each call resets the recorded stall time.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 
 /// Minimum time between two log messages for the same error from the same address.
 const QUIET: Duration = Duration::from_secs(3600);
-/// Maximum number of errors to remember. While the table is full, even an error that has never been seen before is
-/// suppressed.
+/// Maximum number of recently logged errors to remember. At this limit, new errors are suppressed as if they were
+/// repeats, until an entry expires.
 const REMEMBERED_MAX: usize = 256;
 
 /// Recently logged errors, each with the address of the client that caused it.

@@ -65,8 +65,8 @@ pub(crate) fn free(shared: &Arc<Shared>, value: impl Send + 'static) {
     });
 }
 
-/// Calls [`return_memory`] after a delay long enough for the allocator to release everything freed so far. Shutdown
-/// does not wait for this.
+/// Calls [`return_memory`] on a background thread after a delay, because the allocator does not release memory that was
+/// only just freed. Shutdown does not wait for the thread.
 fn return_memory_later() {
     // Failing to start this thread is harmless. The allocator will still release the memory to the operating system
     // later, from another thread.
@@ -79,10 +79,10 @@ fn return_memory_later() {
 /// Makes the allocator release unused memory to the operating system now, on the calling thread. Recently freed memory
 /// is not released.
 ///
-/// This keeps the cost of the release, up to 70 ms per gigabyte, off the node thread. When one thread frees blocks that
-/// another allocated, mimalloc postpones the release until some thread empties one of its own allocator pages. That
-/// would often be the node thread. This function empties a page on purpose, by allocating and freeing a block large
-/// enough to fill one.
+/// Releasing memory takes up to 70 ms per gigabyte, so the node thread should not do it. But if one thread frees memory
+/// that another allocated, mimalloc leaves the release to whichever thread next empties one of its own allocator pages,
+/// and that is often the node thread. To trigger the release here instead, this function allocates a block that fills a
+/// whole page, then frees it.
 fn return_memory() {
     drop(black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

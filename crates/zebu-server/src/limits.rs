@@ -28,8 +28,8 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
 /// nothing.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// A reply larger than this is counted as only this large in the check against [`UNSENT_BYTES_TOTAL_HARD_MAX`].
-/// Otherwise, a huge reply could never pass the check and would never be sent.
+/// A reply's size is capped at this value when checking whether the reply fits within [`UNSENT_BYTES_TOTAL_HARD_MAX`].
+/// Without the cap, a huge reply would never fit, and so would never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// Connections with at most this many unsent bytes are left out of the server-wide total. Few connections ever have
 /// more.
@@ -245,8 +245,8 @@ impl Limits {
             || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
     }
 
-    /// Returns whether requests that have been received but not handled use so much memory that the server must read as
-    /// little as possible from its sockets.
+    /// Returns whether buffered requests are using too much memory. If so, the server must read as little as possible
+    /// from its sockets.
     pub(crate) fn is_crowded(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
     }

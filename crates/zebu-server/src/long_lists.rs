@@ -31,8 +31,8 @@ pub(crate) struct LongList {
 }
 
 impl LongLists {
-    /// Returns the shared child list for the node at `path`, which may still be incomplete. Starts a new list if there
-    /// is none for the current tree.
+    /// Returns the cached child list for the node at `path`. The list may still be incomplete. Starts a new list if
+    /// none is cached, or if the whole tree has been replaced since the cached list was started.
     pub(crate) fn get(&self, path: String, generation: u64, now: Millis) -> Arc<LongList> {
         let new = || {
             Arc::new(LongList {

@@ -66,8 +66,8 @@ pub(crate) trait Driver: Send + 'static {
     /// shutdown deadline has passed, and requests that depend on other servers are no longer waited for.
     fn is_finished(&self, is_late: bool) -> bool;
 
-    /// Returns whether flushing the transaction log is enough to make the whole tree recoverable from disk. When this
-    /// is `false`, the node thread cancels any snapshots in progress.
+    /// Returns whether every transaction applied to the tree is already on disk, or will be once the log is flushed. If
+    /// not, the node thread cancels any snapshots in progress.
     fn has_complete_log(&self) -> bool;
 
     /// Returns whether a snapshot may begin.
@@ -106,7 +106,7 @@ pub(crate) fn end(shared: &Shared, mut host: ServerHost) {
 /// handles an event. The node thread releases the lock only while it is waiting for events.
 struct Seat<D> {
     shared: Arc<Shared>,
-    /// The driver that runs the node. The node thread takes it out at shutdown, leaving `None`.
+    /// The server logic that handles events. `None` once the node thread has taken ownership of it at shutdown.
     driver: Option<D>,
     /// The time at which the sleeping node thread will wake up if no event arrives.
     asleep_until: Millis,
@@ -160,9 +160,11 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
-        // To keep events in order, handle this one here only if the node thread is asleep. Holding the lock is not
-        // enough: the node thread may have dequeued earlier events and be about to take the lock. If a timer has
-        // expired, leave the event to the node thread, which reads all pending events before it acts on a timer.
+        // Handle the event on the calling thread only if the node thread is asleep. If the node thread is awake, it may
+        // have dequeued earlier events without yet taking the lock, and this event would overtake them.
+        //
+        // If a timer has expired, also leave the event to the node thread. Pending events must be read before the timer
+        // is acted on, and only the node thread does that.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
@@ -358,9 +360,9 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // This thread's disk waits count toward session timeouts. Otherwise, a slow disk would keep the sessions of
-            // dead clients alive forever. Exclude any time during which the connection threads were stalled too,
-            // because no client could reach the server then.
+            // Count the time that this thread spent waiting for the disk toward session timeouts. Otherwise, a slow
+            // disk would keep the sessions of dead clients alive forever. But do not count time during which the
+            // connection threads were also stalled, because even a live client could not reach the server then.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);

@@ -198,12 +198,12 @@ impl Outbox {
         queue.rope.len() + self.writing.load(Ordering::Relaxed)
     }
 
-    /// Queues a watch event or a reply from the node thread. Returns the backlog: the number of unsent bytes queued by
-    /// calls to this method. The backlog grows if the client stops reading, and the caller disconnects a client whose
-    /// backlog is too large.
+    /// Queues a watch event or a reply from the node thread. Returns the client's backlog in bytes, so that the caller
+    /// can disconnect a client that has stopped reading.
     ///
-    /// The backlog excludes node data shared with the tree. It also excludes replies queued by other means, so that a
-    /// client is not disconnected just for reading one large reply slowly.
+    /// The backlog counts only unsent output that was queued through this method, and excludes node data shared with
+    /// the tree. Replies that the connection's own thread queues are left out, so that a client is not disconnected
+    /// just for reading one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -262,8 +262,9 @@ impl Outbox {
         if self.len() == 0 {
             return false;
         }
-        // A partly sent node value is held by the writer, not by the queue, so include it here. Skip it if another
-        // thread has the writer lock: that thread is sending the value right now, so the client is not stalled.
+        // Also visit the node value that is partly sent, which has already moved from the queue to `writer`. If another
+        // thread has locked `writer`, the value is being sent right now. The client is then not stalled, so the value
+        // can be skipped.
         if let Some(writer) = self.writer.try_lock()
             && let Some(Chunk::Shared(value)) = &writer.current
         {
@@ -280,8 +281,8 @@ impl Outbox {
         queue.rope = Rope::default();
         self.count(&mut queue, limits);
         drop(queue);
-        // There is no need to wait for the writer lock. If another thread holds it, that thread will find the queue
-        // empty and stop writing.
+        // Discard partly written output too, but do not wait for the writer lock. If another thread holds the lock,
+        // that thread will find the queue empty and stop writing.
         if let Some(mut writer) = self.writer.try_lock() {
             *writer = Writer::default();
             self.writing.store(0, Ordering::Relaxed);

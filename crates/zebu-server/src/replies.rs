@@ -20,10 +20,11 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
-/// Maximum number of connections that the node thread writes to after each batch of events. Any other connections wait
-/// until after a later batch. With this limit, the thread spends only a few milliseconds on sockets at a time, even if
-/// 100,000 clients must be notified of one change. The limit is high enough to keep up with new requests, because a
-/// batch holds requests from at most 2048 clients.
+/// Maximum number of connections that the node thread writes to after each batch of events. The remaining connections
+/// are served in later iterations of the event loop.
+///
+/// The limit keeps each round of socket writes to a few milliseconds, even if one change triggers watches for 100,000
+/// clients. Replies still keep pace with requests, because a batch holds requests from at most 2048 clients.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Delivers the node thread's replies and watch events to clients. Queues them in each connection's outbox, and tracks
@@ -55,8 +56,8 @@ pub(crate) struct Replies {
     /// Number of write requests that got no reply because the client had disconnected. Reset at each flush.
     unanswered: u64,
     read_latency: Run,
-    /// Latency samples for the metric `read_commitproc_time_ms`, which covers reads that had to wait for an earlier
-    /// request. Only such reads reach the node thread, so this field and `read_latency` receive the same samples.
+    /// Latencies of reads that had to wait for an earlier request, reported as `read_commitproc_time_ms`. The samples
+    /// are the same as in `read_latency`, because the node thread answers only reads that had to wait.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -141,8 +142,8 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
-        // Count the handshake response as sent right away. Counting it in `write_out` would be too late: the
-        // connection's task may wake up and send the response before `write_out` runs.
+        // Increment the sent-packet counter now, not at the next flush. The connection's task may send the handshake
+        // response before that flush, and the client could then see statistics that do not include the response.
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
@@ -202,8 +203,9 @@ impl Replies {
     /// Looks at an event before the node handles it, to collect data for the statistics and the slow-request log.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // A new session copies `last_zxid` into its connection's statistics, so bring the value up to date. The
-            // transaction that creates a session normally does this, but a local session has no such transaction.
+            // Refresh `last_zxid`, because it is recorded in the connection's statistics when the session is created.
+            // For a global session, applying the `createSession` transaction would refresh it anyway, but a local
+            // session is created without a transaction.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {

@@ -27,9 +27,10 @@ const READS_PER_LOCK: usize = 256;
 /// copy. Requests for longer lists are answered by the connection's own thread, after all earlier replies.
 const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 
-/// Maximum bytes of child lists and ACLs that one connection may have pending on the node thread, summed over all its
-/// replies. A single socket read can bring thousands of requests, and the node thread cannot postpone their replies.
-/// Without this limit, the replies could pile up until the server had to close the connection.
+/// Maximum total size of the child lists and ACLs that one connection may request from the node thread at a time.
+///
+/// A client can pipeline thousands of such requests, and the node thread answers them without waiting for the client to
+/// read. Without this limit, the replies could pile up until the server had to close the connection.
 const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 
 /// A connection releases its read lock on the tree after copying this many bytes into replies. The limit keeps writers
@@ -192,8 +193,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Despite the throttling, keep reading until one complete request has arrived. Only then can the server
-            // start timing the request's wait, in order to reject the request if the wait gets too long.
+            // Although the connection is throttled, keep reading until one complete request has arrived. The server
+            // rejects requests that are throttled for too long, and that timer starts only once a request is complete.
             return None;
         }
         self.submit();
@@ -201,8 +202,9 @@ impl Turn<'_> {
         if is_idle && limits.may_submit(0) {
             return None;
         }
-        // No request is in flight, so no reply will wake this connection. It must wait for other connections to free up
-        // shared capacity. The caller rechecks the limits just before waiting.
+        // If this connection has no request in flight, no reply will wake it. It must then wait until requests from
+        // other connections complete and the server is back under its limits. The caller rechecks the limits just
+        // before waiting.
         self.state.waits_for_others = is_idle;
         // The connection is about to wait. Make sure that the statistics show it as paused, even if it has no requests
         // in flight.
@@ -318,8 +320,9 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // Do not answer reads if the server has no leader or the connection is closing. In particular, a connection
-        // opened before the last election has lost its watches and must be closed.
+        // If the server has no leader or the connection is marked for closing, close the connection without answering.
+        // The second check catches connections that were opened before the last election. They have lost their watches,
+        // so they must not be used even if there is a leader again.
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
@@ -379,9 +382,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // Unlike node data, a long child list takes extra memory, so count the whole reply toward the memory
-                // limit. Assume that each reply has its own list: replies can share a list only as long as the children
-                // do not change.
+                // Count the whole reply toward the memory limit, because a long child list is a copy, not a reference
+                // into the tree. Several replies may share one copy, but count it for each of them: if the children
+                // keep changing, every reply needs its own copy.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
@@ -477,8 +480,8 @@ impl Turn<'_> {
     }
 
     /// Collects consecutive requests from `bytes` into a batch for the node thread. `frame` is the first request,
-    /// already parsed. `list_bytes` is that request's cost according to [`Self::node_cost`], and counts toward the
-    /// limit `NODE_LISTS_BYTES_MAX`.
+    /// already parsed. `list_bytes` is the estimated size of the child list or ACL in its reply (see
+    /// [`Self::node_cost`]), which counts toward `NODE_LISTS_BYTES_MAX`.
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
         let mut used = 0;
         let mut flow = Flow::Read;

@@ -464,7 +464,8 @@ mod tests {
         }
     }
 
-    /// If another server is still writing the log, its current record looks incomplete, but must not be removed.
+    /// A starting server must not repair a log that another server is still writing. It would mistake the record being
+    /// written for one left incomplete by a crash, and remove it.
     #[test]
     fn log_is_not_repaired_while_another_server_has_the_client_port() {
         let dir = tempfile::tempdir().unwrap();

@@ -39,11 +39,11 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// Keeps the log from filling its disk. Applies only if the log has a disk of its own.
+/// If the log has a disk of its own, a snapshot is postponed only until the log has grown by `1 / LOG_SHARE` of that
+/// disk's free space.
 ///
-/// The larger the tree, the more the log must grow before the next snapshot is taken. But a log file can be deleted
-/// only after several newer snapshots exist. The required growth is therefore capped at the disk's free space divided
-/// by this constant.
+/// Normally, the larger the tree, the more the log must grow between snapshots. With a large tree, the log could then
+/// fill its disk, because a log file can be deleted only after several newer snapshots exist.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -156,9 +156,9 @@ struct Due {
     /// grown enough (see `growth`). After each snapshot, the threshold is set to the current total plus 50 to 100% of
     /// `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// How much the log must grow before the next snapshot, as `(start, percent)`. `start` is the running total of
-    /// logged bytes at the last snapshot, and `percent` is the approximate growth required, relative to the tree size.
-    /// `None` after startup, when `start` is unknown.
+    /// How much the log must grow before the next snapshot, as `(start, percent)`. The total number of bytes logged
+    /// must exceed `start`, the total at the last snapshot, by about `percent`% of the tree's size. `None` after
+    /// startup, when `start` is unknown.
     growth: Option<(u64, u64)>,
 }
 

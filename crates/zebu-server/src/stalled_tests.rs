@@ -237,8 +237,9 @@ impl Running {
     fn hold_up(&self, client: &mut Client, request: (i32, &[u8]), ms: u64) {
         let shared = &self.server.shared;
         let first = self.stall();
-        // The node thread is already stalled, so the request and this second stall event are both queued. Once
-        // released, the thread takes both in one batch and then stalls again.
+        // While the node thread is stalled, queue an event that will stall it again, followed by the request. Once
+        // released, the thread dequeues both in one batch, so the second stall delays a request that is already
+        // dequeued.
         let (release, released) = channel::<()>();
         let (stalled, has_stalled) = channel();
         shared.queue.push(NodeEvent::Inspect(Box::new(move |_| {
@@ -311,9 +312,9 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// Large `getChildren` replies must be built on the connection's own thread, which can wait for the client to read
-/// them. The node thread cannot wait, so if it built the replies, they would pile up. A client that pipelined a write
-/// and requests for 64 MiB of child lists would then be disconnected.
+/// Large `getChildren` replies must be built on the connection's own thread, even if the requests follow a write. That
+/// thread can wait for the client to read each reply, whereas the node thread would build them all at once. The client
+/// would then be disconnected as soon as its unread replies exceeded 64 MiB.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -375,7 +376,7 @@ fn neither_words_nor_reads_wait_for_the_node() {
     let running = start(|_| {});
     let mut client = Client::new(running.address, 30_000);
     let release = running.stall();
-    // The `dump` command needs data from the node thread.
+    // Send `dump`, which has to wait for the stalled node thread. It must not hold up the other commands.
     let mut dump = support::connect(running.address);
     dump.write_all(b"dump").unwrap();
     until("it is being answered", || running.server.shared.conns.lock().len() == 2);

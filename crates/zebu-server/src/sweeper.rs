@@ -113,8 +113,8 @@ struct Judge {
     /// Whether any connection is waiting for memory to receive a large request. This happens when partly received
     /// requests occupy the memory set aside for that purpose.
     is_crowded: bool,
-    /// Time limit for a client to request a session, in milliseconds. Session deadlines are also rounded up to a
-    /// multiple of this value when deciding whether a client has been silent for too long.
+    /// Time limit for a client to request a session, in milliseconds. Also the granularity of the check for silent
+    /// clients, which rounds each session's expiry time up to a multiple of this value.
     interval_ms: u64,
     closes_silent: bool,
 }
@@ -128,15 +128,16 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // A client's pings cannot get through while the server has paused reading from the connection, so keep the
-        // session alive during such a pause. The server pauses while the client works through a backlog of replies, or
-        // while there is not enough memory for the next request or reply.
+        // Keep the session alive while the server is not reading from the connection, because the client's pings cannot
+        // get through. This applies in two cases: the client is still reading a backlog of replies, or the server is
+        // waiting for memory for the next request or reply.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);
         }
         let is_silent = || {
-            // The client may have resumed its session on another server without closing this connection.
+            // Detect abandoned connections by their silence. Waiting for the session to expire is not enough, because
+            // the client may have resumed it on another server without closing this connection.
             bucket_end(session.deadline(), self.interval_ms) < self.now && conn.in_flight.load(Ordering::Acquire) == 0
         };
         if self.closes_silent && is_silent() {

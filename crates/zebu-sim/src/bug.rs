@@ -28,9 +28,9 @@ pub enum Bug {
     SnapshotSurvivesTruncation,
     /// When a log is truncated to a zxid it does not contain, the first record after that zxid wrongly survives.
     FirstRecordSurvivesTruncation,
-    /// A leader orders a learner to truncate its log to a zxid that the log may not contain. For example, the learner
-    /// may have received that transaction in a snapshot. If the zxid is missing, a Java learner keeps the next record
-    /// in its log, although that record was never committed.
+    /// A leader orders a learner to truncate its log to a zxid that the log may not contain, for example because the
+    /// learner received that transaction in a snapshot. A Java learner then truncates one record too few, and so keeps
+    /// a transaction that was never committed.
     TruncatesAnywhere,
     /// ZOOKEEPER-5094: after an interrupted synchronization, a server claims to have the transactions it received so
     /// far, although they are only in memory.
@@ -118,8 +118,9 @@ pub enum Bug {
     /// A server loses track of a configuration change that is in its log. Suppose that change A is in the log, and a
     /// later change B is proposed but never logged. When the server discards B, it should fall back to A, but does not.
     LoggedListReplaced,
-    /// A server drops a proposed configuration change as soon as the leader sends an older configuration. A correct
-    /// server waits until it has saved the leader's tree, because until then the change is still in its own log.
+    /// A server forgets a proposed configuration change too early: as soon as the leader sends an older configuration.
+    /// The change is still in the server's log at that point, so the server should remember it until the leader's tree
+    /// has been saved.
     LoggedListDropped,
     /// A follower forwards a delayed write from an observer, even though the client that sent it has since moved to
     /// another server.
@@ -136,8 +137,7 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// Some bugs are injected by switching on a `Fault` in the protocol code of `zebu-member`. Returns that `Fault`, or
-    /// `None` if this bug is injected elsewhere.
+    /// Returns the `Fault` that switches this bug on in `zebu-member`, or `None` if the bug is injected elsewhere.
     pub(crate) const fn in_member(self) -> Option<Fault> {
         match self {
             Self::HistoryAckedBeforeDurable => Some(Fault::AcknowledgesEarly),

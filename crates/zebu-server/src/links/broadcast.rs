@@ -11,9 +11,10 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Target size of a chunk of shared packets, in bytes. A stalled connection keeps one [`Section`] (a reference to a
-/// range of packets) for each unsent chunk. To keep that overhead low, a chunk should be much larger than a `Section`.
-/// A chunk should also be much smaller than the limit on unsent bytes.
+/// Target size of a chunk of shared packets, in bytes.
+///
+/// Chunks should not be too small, because a stalled connection stores one reference (a [`Section`]) per unsent chunk,
+/// and that overhead must be negligible. But they should stay far below a connection's limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
 /// Maximum number of separate buffers in a full chunk of packets. If there are more, they are merged into one.

@@ -17,8 +17,8 @@ pub(crate) enum ElectionEvent {
     },
     /// The given server has become reachable: there is now a connection to its election port.
     Reachable(Sid),
-    /// The port failed to connect to the given server and has no other connection to it. It keeps retrying as long as
-    /// there is a frame to send.
+    /// An attempt to connect to the given server's election port failed, and there is no other election connection to
+    /// that server. This server keeps retrying as long as it has a message to send.
     Unreachable(Sid),
     /// One of the port's tasks panicked. This is a bug, and the server must stop.
     Panicked,

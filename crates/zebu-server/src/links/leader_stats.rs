@@ -10,8 +10,10 @@ use zebu_zab::Peer;
 
 use super::link::Link;
 
-/// Replication statistics for the four-letter commands `srvr` and `mntr`. `master` and `divergences` apply to a
-/// follower or observer. Unless noted otherwise, the other fields are valid only while this server is the leader.
+/// Replication statistics for the four-letter commands `srvr` and `mntr`.
+///
+/// Unless noted otherwise, a field is valid only while this server is the leader. The fields `master` and `divergences`
+/// apply to followers and observers instead.
 pub(crate) struct LeaderStats {
     /// Number of connections on the quorum port.
     pub(crate) learners: AtomicU64,

@@ -28,8 +28,8 @@ use crate::stats::LearnerQueue;
 /// Maximum number of unsent bytes per connection. Must exceed 256 MiB, because a learner forwards all of its clients'
 /// writes over one connection, and those writes can total that much (see `limits.rs`).
 ///
-/// Packets shared with other connections count toward the limit, but only queuing an unshared packet triggers the
-/// check.
+/// The limit is checked only when a packet is queued for this connection alone. Packets that are broadcast to several
+/// connections are queued without a check, but they still count toward the total.
 const UNSENT_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -438,8 +438,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until it is time to drop the connection, even with data still unsent. The wait ends [`CLOSING_MAX`] after
-    /// a call to [`Link::close`]. On a TLS connection, it also ends as soon as `abandon` is called.
+    /// Waits until the connection must be dropped, whether or not all data has been sent: [`CLOSING_MAX`] after a
+    /// graceful [`Link::close`] or, on a TLS connection, immediately after a forced close (`abandon`).
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;

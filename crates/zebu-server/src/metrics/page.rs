@@ -93,8 +93,8 @@ impl Page<'_> {
         });
     }
 
-    /// Returns which quantiles a three-quantile summary reports, as indexes into [`SHARES`]. The quantiles are 0.5, 0.9
-    /// and 0.99 when the page uses ZooKeeper 3.9's metric names, and 0.5, 0.95 and 0.99 when it uses those of 3.10.
+    /// Returns the three quantiles to report for a detailed summary, as indexes into [`SHARES`]. They depend on which
+    /// ZooKeeper release the page imitates: 3.9 reports 0.5, 0.9 and 0.99, whereas 3.10 reports 0.5, 0.95 and 0.99.
     const fn shares(&self) -> [usize; 3] {
         match self.wanted.names {
             MetricNames::Release39 => [0, 1, 3],
@@ -122,8 +122,8 @@ impl Page<'_> {
         if samples.is_empty() && !self.wanted.only.is_empty() {
             return;
         }
-        // In the text format, the `_total` suffix is part of the counter's name. In OpenMetrics, it is only part of the
-        // sample's name.
+        // The Prometheus text format includes a counter's `_total` suffix in the `# HELP` and `# TYPE` lines.
+        // OpenMetrics uses the suffix only in the sample lines.
         let ending = if has_total && !self.wanted.is_open {
             "_total"
         } else {

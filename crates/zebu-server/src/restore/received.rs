@@ -20,9 +20,9 @@ use crate::shared::Shared;
 const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
-/// Zxid to put in the received snapshot's file name. The real zxid is not needed, because there is no transaction log
-/// to replay. Zero has an advantage if the file is incomplete: the storage layer skips the file instead of failing, and
-/// `load` can report the problem itself.
+/// Placeholder zxid for the received snapshot's file name. The real zxid is not needed, because there is no transaction
+/// log to replay. Zero is used because the storage layer skips an incomplete snapshot with zxid 0 instead of failing.
+/// This lets `load` report an incomplete file with its own error message.
 const ZXID: Zxid = Zxid::ZERO;
 /// Free disk space required before each chunk of a received snapshot is written, in bytes. Space that the server keeps
 /// in reserve does not count as free.

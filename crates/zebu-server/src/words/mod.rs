@@ -271,9 +271,8 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns `true` if `word` is telnet's Ctrl-C sequence and that sequence is enabled. Ctrl-C closes the connection
-/// without a reply. As in Java ZooKeeper, the only way to enable it is to whitelist all four-letter words, because it
-/// has no name to put in the whitelist.
+/// Returns whether `word` is telnet's Ctrl-C sequence and the whitelist allows it. Ctrl-C closes the connection without
+/// a reply. It cannot be whitelisted by name, so it is allowed only if all four-letter words are, as in Java ZooKeeper.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }

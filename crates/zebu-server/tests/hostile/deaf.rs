@@ -9,9 +9,9 @@ use crate::attack::{self, Attack};
 use crate::wire;
 use crate::witness::{self, LARGE, SMALL};
 
-/// How much the server's memory may grow because of unread replies and events. The server allows them 384 MiB in total,
-/// plus about 16 KiB per connection. With buffers and allocator overhead, measured memory use has been about three
-/// times as high.
+/// How much the server's memory may grow because of unread replies and events. The server limits this unread output to
+/// 384 MiB in total, plus about 16 KiB per connection. The test allows more, because measured memory use, including
+/// buffers and allocator overhead, is about three times the server's limit.
 pub(crate) const UNSENT_BYTES_MAX: u64 = 1500 << 20;
 /// Number of requests that each connection sends without waiting for replies.
 const REQUESTS: i32 = 64;

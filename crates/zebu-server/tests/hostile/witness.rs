@@ -15,8 +15,8 @@ use crate::wire;
 
 /// Session timeout in milliseconds. Kept short so that the session expires if the server is blocked.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time limit for a reply. It is just below the session timeout. The test needs such a high limit because thousands of
-/// attacker tasks share the machine with the server. An optimized build answers ten times faster.
+/// Time limit for a reply, just below the session timeout. The limit is generous because the server shares the machine
+/// with thousands of attacker tasks, and because a debug build answers ten times more slowly than an optimized one.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Pause between rounds of requests, so that this client adds little load of its own.
 const PAUSE: Duration = Duration::from_millis(2);

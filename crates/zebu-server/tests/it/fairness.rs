@@ -14,9 +14,11 @@ const PIECE: usize = 10_000;
 const REPLY_BYTES: u64 = 20;
 /// Number of requests that each of the other clients sends, one at a time.
 const ROUNDS: usize = 31;
-/// Maximum number of replies that the flooding client may receive while another client waits for one reply. The limit
-/// applies to the median over all rounds. An unfair server would be far above it: it would read the flooding client's
-/// socket at least 128 times in a row, and each read brings about 7,000 requests.
+/// Maximum number of replies that the flooding client may receive while another client waits for a single reply. The
+/// test compares the median over all rounds with this limit.
+///
+/// An unfair server would far exceed the limit. Before turning to another client, it would read the flooding client's
+/// socket at least 128 times, and answer about 7,000 requests each time.
 const ANSWERS_MAX: u64 = 100_000;
 
 /// Stops the flooding client when dropped. Otherwise, a failing test would wait for this client's threads forever.

@@ -191,8 +191,8 @@ fn pipelined_large_reads_after_a_write_are_answered() {
     }
 }
 
-/// The node thread must not answer all the reads at once. Each reply holds its own copy of the child list, so together
-/// the replies would use too much memory.
+/// A client pipelines a write and thousands of `getChildren` requests, and must receive every reply. The node thread
+/// must not build all the replies at once: each holds a copy of the child list, so they would use too much memory.
 #[test]
 fn pipelined_lists_after_a_write_are_answered() {
     const READS: usize = 2900;

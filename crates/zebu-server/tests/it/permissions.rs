@@ -116,8 +116,8 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         ("sasl", "bob", by_sasl("bob", "secret"), GRANTED),
         ("sasl", "bob", by_sasl("eve", "other"), NOTHING),
         ("sasl", "bob", new(), NOTHING),
-        // The next three clients authenticate as a superuser, each in a different way. The last two merely use the name
-        // `super`, and must not get superuser rights.
+        // The next three clients authenticate as a superuser, each in a different way. The two clients after them
+        // merely use the name `super`, and must not get superuser rights.
         ("sasl", "bob", by_password("super:root"), EVERYTHING),
         ("digest", ALICE, root.client(), EVERYTHING),
         ("x509", "CN=alice", by_sasl("admin", "admin"), EVERYTHING),

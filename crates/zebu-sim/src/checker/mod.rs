@@ -27,15 +27,15 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Used to check that clients see their own earlier writes after reconnecting. There is one entry for each write
-    /// that was unanswered at a reconnect, keyed by the write's unique payload. The value is the zxid in the first
-    /// reply on the new connection, and the replying server's epoch.
+    /// Writes that were still unanswered when their client reconnected, keyed by each write's unique payload. Each
+    /// value describes the first reply after the reconnect: its zxid, and the epoch of the server that sent it. Used to
+    /// check that clients see their own earlier writes.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions that a leader has decided to close, each with that leader's epoch. The leader may reject a client's
-    /// request as expired even before it proposes the close. An entry is added when such a request arrives, so that the
-    /// checker accepts the rejection.
+    /// Sessions for which a leader received a request after deciding to close them, each with that leader's epoch. The
+    /// checker allows a "session expired" reply for these sessions, even if the leader has not yet proposed the
+    /// `closeSession` transaction.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -111,9 +111,9 @@ impl Checker {
     /// Checks a newly established leader. Its epoch must have no other leader (invariant I1), and its history must
     /// begin with all committed transactions (invariant I3).
     ///
-    /// Any further transactions in its history now count as committed too. They must be the previous leader's
-    /// uncommitted proposals, in order and without gaps, though the last ones may be missing. Uncommitted proposals
-    /// from older leaders are not allowed: the previous leader took over without them, so they are lost for good.
+    /// Any further transactions in its history now count as committed too. They must be a prefix of the previous
+    /// leader's uncommitted proposals. Uncommitted proposals from even earlier leaders must not reappear, because they
+    /// were discarded for good when the previous leader took over without them.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
@@ -372,11 +372,12 @@ impl Checker {
     }
 
     /// Checks a server's claim that a session has expired. The claim is valid if the session is closed, or if the
-    /// leader of `epoch` has decided to close it.
+    /// leader of `epoch` has decided to close it. A `closeSession` proposed in a later epoch also counts, but an
+    /// earlier leader's decision does not.
     ///
-    /// The decision alone is enough, because any new request would be ordered after the close. The close may never be
-    /// committed, for example if the leader fails first. The session then stays open, without a client, until it times
-    /// out. A decision by another epoch's leader does not count. Source: `SessionTrackerImpl.setSessionClosing`.
+    /// The leader need not wait for `closeSession` to be committed, because any new request would be ordered after that
+    /// transaction. If the transaction is never committed, for example because the leader fails, the session stays open
+    /// without a client until it times out. Source: `SessionTrackerImpl.setSessionClosing`.
     pub(crate) fn session_refused(&self, session: SessionId, epoch: Epoch) -> Verdict {
         let mut of_epoch = self.proposed.range(Zxid::epoch_start(epoch)..);
         let is_decided = self.ending.contains(&(epoch, session)) || of_epoch.any(|(_, (txn, _))| closes(txn, session));

@@ -139,8 +139,9 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
     client.create("/mine", b"", EPHEMERAL);
     let mut silent = members.client(OBSERVER, SHORT_MS);
     silent.create("/silent", b"", EPHEMERAL);
-    // Only the leader expires sessions, so the follower must tell the leader which of the observer's two client
-    // sessions is still active.
+    // The observer has two clients: one keeps sending pings, and the other stays silent. Only the silent client's
+    // session may expire. The leader decides on expiry, so the follower that serves the observer must report the active
+    // session to the leader.
     let mut witness = members.client(leader, LONG_MS);
     until("the other session expires", || {
         client.call(op::PING, b"");

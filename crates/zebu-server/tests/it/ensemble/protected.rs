@@ -159,8 +159,8 @@ fn ensemble_changes_to_tls_and_back_one_server_at_a_time_under_writes() {
 fn member_with_a_foreign_certificate_cannot_join_and_the_others_serve() {
     let [own, foreign] = [Authority::new(), Authority::new()];
     let mut stranger = foreign.issue("127.0.0.1");
-    // Make the stranger trust the other members' certificates, so that a connection can fail only because the members
-    // reject the stranger's certificate.
+    // Member 3 gets a certificate from an untrusted authority. Make it trust the other members' certificates, so that
+    // its own certificate is the only reason a connection can fail.
     stranger.trust_store = own.trusted();
     let mut members = Members::with_observers(3, 0, encrypt(&own.issue("127.0.0.1")));
     members.run(1);
