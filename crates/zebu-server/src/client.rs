@@ -29,8 +29,8 @@ use crate::{handshake, words};
 /// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
 /// reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Minimum size of a socket read buffer, in bytes. When buffered requests use a lot of memory, the server makes its
-/// reads smaller, down to this size. A small TLS record still fits.
+/// Lower bound on the number of bytes to request in one socket read; enough for a small TLS record. The server reduces
+/// its reads toward this size while buffered requests use a lot of memory.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
@@ -554,7 +554,7 @@ mod tests {
     use crate::stalled_tests::support::{Client, op, until, watch, word};
     use crate::{Config, Server};
 
-    /// Simulates a connection whose thread is delayed while the server loses one leader and finds another.
+    /// Once closed by the node thread (say, on losing the leader), a connection must not handle any late requests.
     #[test]
     fn connection_closed_by_the_node_reads_no_more_requests() {
         let dir = tempfile::tempdir().unwrap();

@@ -41,7 +41,7 @@ pub(crate) async fn pause_exactly(duration: Duration) {
     if duration.is_zero() || duration >= Duration::from_millis(1) {
         return pause(duration).await;
     }
-    // The only possible error is that the runtime is shutting down.
+    // Ignore the result: the task fails only if the runtime is shutting down.
     let _ = tokio::task::spawn_blocking(move || std::thread::sleep(duration)).await;
 }
 

@@ -99,7 +99,8 @@ impl DiskRoom {
 
     /// Returns whether a snapshot of this size can be written without using the disk space that is kept in reserve.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
-        // The first directory is `dataDir`, which contains the snapshots. The log may be on another, smaller disk.
+        // Check only `dataDir`, the first entry, because snapshots are written there. The log may be on another,
+        // smaller disk.
         let data_dir = self.places.first();
         data_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
     }

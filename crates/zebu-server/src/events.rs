@@ -129,9 +129,9 @@ impl NodeQueue {
         }
     }
 
-    /// Queues an event, or handles it directly on the calling thread. The caller must therefore not hold any locks. An
-    /// event is handled directly only if it is small and the node thread is asleep. `txns` gives its size, as a number
-    /// of transactions.
+    /// Handles an event on the calling thread if the event is small and the node thread is asleep; otherwise queues it.
+    /// `txns` is the event's size in transactions. The caller must not hold any locks, because the event's handler may
+    /// need them.
     pub(crate) fn push_or_handle(&self, txns: usize, event: NodeEvent) {
         let shortcut = self.shortcut.get().filter(|_| txns <= SHORTCUT_TXNS_MAX);
         let unhandled = match shortcut.and_then(Weak::upgrade) {

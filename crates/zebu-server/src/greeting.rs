@@ -278,7 +278,7 @@ mod tests {
     use crate::stalled_tests::support::connect;
     use crate::{Config, Server};
 
-    /// A ZooKeeper client that does not use TLS would misread a TLS alert as a packet length.
+    /// The server must not send a TLS alert to a plain-text client, which would misread it as a packet length.
     #[test]
     fn only_clients_that_use_tls_receive_an_alert() {
         let dir = tempfile::tempdir().unwrap();

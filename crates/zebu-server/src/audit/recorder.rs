@@ -16,8 +16,8 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// The recorder drops a session's state after this many milliseconds without a write. Pending requests are dropped with
-/// it, since the last requests on a closed connection may never become transactions.
+/// The recorder drops a session's state after this many milliseconds without a write. This includes pending requests,
+/// which could otherwise stay forever: the last requests on a closed connection may never get a result.
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If the recorder is tracking more sessions than this, it drops a session's state as soon as the session has no
 /// requests in flight.
@@ -466,7 +466,8 @@ mod tests {
         assert!(bench.recorder.sessions.is_empty());
         ask(&mut bench, &ids(&[]), &[read, delete(2, "/a"), delete(3, "/b")]);
         bench.journal.refused(SESSION, Xid(1));
-        // The server itself deletes an ephemeral node on behalf of a session.
+        // A deletion that matches no client request must not be logged as the client's. Xid 0 simulates the server
+        // itself deleting one of the session's ephemeral nodes.
         apply(&mut bench, 0, deleted("/a"));
         apply_as(&mut bench, 2, OpCode::SetAcl, deleted("/a"), &Outcome::Done);
         assert!(lines(&mut bench).is_empty());

@@ -26,9 +26,8 @@ pub(super) struct Session {
     /// The position of the last finished request's log text within the `targets` buffer. All text before this range is
     /// no longer needed.
     target: Range<usize>,
-    /// The client's details for the audit log, as of the last finished request. A change of identities takes effect
-    /// here only when the next request sent after it finishes. That way, each request is logged with the identities
-    /// that the client had when sending it.
+    /// The client's details for the audit log, with the identities that it had when it sent the last finished request.
+    /// These may be older than `ids`, because each request must be logged with the identities that it was sent with.
     client: Client,
 }
 
@@ -139,9 +138,8 @@ impl Session {
         Some(asked)
     }
 
-    /// Removes the text of finished requests from the `targets` buffer. If requests are still pending, their text has
-    /// to be copied to the front. To limit this copying, removal is then put off until it frees a large part of the
-    /// buffer.
+    /// Removes the text of finished requests from the `targets` buffer. While other requests are pending, does so only
+    /// if that frees a large part of the buffer, because their text has to be copied to the front.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {

@@ -137,8 +137,8 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the member list that was in `zoo.cfg` when the server saved this `version` of the membership. Reads it from
-/// the `replaced` entry of the file at `kept`. Returns `None` if the file is unreadable or holds another version.
+/// Returns the copy of `zoo.cfg`'s member list that is stored in `kept`, the `.dynamic.kept` file. Returns `None` if
+/// that file is unreadable, or was saved for a membership version other than `version`.
 ///
 /// The caller compares the result with the current `zoo.cfg` to detect a manual edit. For example, an operator changes
 /// the list from A to B and restarts one server. The other servers still use A, so the restarted server receives A from
@@ -165,7 +165,7 @@ fn write_beside(config_file: &Path, config: &Config, list: &QuorumConfig, own: S
         secure_client: config.ensemble.secure_client_of(own),
     };
     let edited = moved.edit(&editable(fs::read(config_file)?)).map_err(|bad| {
-        // `zoo.cfg` was valid at startup, so it must have been changed since.
+        // `zoo.cfg` parsed correctly at startup, so a parse error now means that someone has edited the file.
         let what = format!(
             "line {} was changed since this server started and has a \\u without four digits",
             bad.line
@@ -389,7 +389,8 @@ mod tests {
         assert!(read("").ends_with("zoo.cfg.dynamic.1b\n"));
     }
 
-    /// The member lists that servers exchange omit TLS client addresses, because Java servers reject them.
+    /// A server must keep its TLS client address after a membership change, even though the new member list omits it.
+    /// Lists that servers exchange never contain these addresses, because Java servers reject them.
     #[test]
     fn port_for_tls_clients_is_the_same_after_the_list_has_moved() {
         let at = |host: Option<[u8; 4]>, port| {
@@ -513,8 +514,8 @@ mod tests {
         // If the operator edits `zoo.cfg` and the ensemble then commits a new membership version, the new version wins.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // The operator now changes `zoo.cfg` back to `old`, which is the list that the ensemble uses. This change does
-        // not count as a pending edit, so the server keeps the saved list and its version number.
+        // The operator now reverts `zoo.cfg` to `old`, the member list that the ensemble already uses. There is no
+        // change left to apply, so the server keeps its saved list and that list's version number.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

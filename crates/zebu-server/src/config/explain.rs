@@ -140,7 +140,7 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
     let is_secret = row.is_none_or(Key::is_secret);
     let state = match row.map(|row| &row.meaning) {
         Some(_) if !has_effect => SettingState::Overridden,
-        // The membership has changed since `zoo.cfg` was written, so the server uses its saved member list.
+        // A member list saved in the data directory after a membership change overrides the list in `zoo.cfg`.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
         // Unsupported settings (`NotYet`) also start as `InForce`. They keep that state if their value matches zebu's
         // built-in behaviour. Otherwise, `attach` later adds a notice and changes the state to `Ignored`.

@@ -101,10 +101,11 @@ fn loses_backslashes(written: &str) -> bool {
     false
 }
 
-/// Looks for existing data in the directory that a Java server would have used instead of `path`, and returns that
-/// directory if it holds any. Two names are tried. The first is `on_java`, the name as Java decodes it (ISO 8859-1).
-/// The second has `?` in place of each non-ASCII character. Java uses that form if the locale cannot encode such
-/// characters, which is common in containers.
+/// Returns the directory that a Java server would have used instead of `path`, if that directory holds data.
+///
+/// Tries `on_java`, which is the name as Java decodes it (ISO 8859-1), and then the same name with `?` in place of each
+/// non-ASCII character. Java substitutes `?` if the locale cannot encode such characters, which is common in
+/// containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];
@@ -120,8 +121,8 @@ fn has(directory: &Path, name: &str) -> bool {
 /// Gives the data and log directories the same path if their configured paths lead to the same directory. With two
 /// different paths, the server would treat them as separate directories and find unexpected files in each.
 pub(super) fn unite(config: &mut Config) {
-    // The paths are usually identical, because `dataLogDir` is not set. Resolving them would waste dozens of system
-    // calls.
+    // Return early if the paths are identical, because resolving them would waste dozens of system calls. This is the
+    // usual case, since `dataLogDir` defaults to `dataDir`.
     if config.data_dir.as_os_str() == config.data_log_dir.as_os_str() {
         return;
     }

@@ -209,9 +209,9 @@ impl Draft {
             if config.client.is_some() || config.secure_client.is_some() {
                 return Ok(());
             }
-            // This server has no client port. If the member list specifies client ports, a missing or wrong `myid` file
-            // may have kept the server from finding its own. Call `own_id` first, because its error is more helpful
-            // than "missing `clientPort`".
+            // This server has no client port. If the member list specifies client ports, the real cause may be a
+            // missing or wrong `myid` file, which keeps the server from finding its `server.N` line. Check the id
+            // first, because that error is more helpful than "missing `clientPort`".
             let mut members = config.ensemble.membership.members.values();
             if members.any(|member| member.client.is_some()) {
                 self.own_id()?;
@@ -364,7 +364,8 @@ fn without_empty_parts(line: &str) -> String {
     let servers: Vec<_> = servers.split('|').map(|server| server.trim_end_matches(':')).collect();
     let clients = clients.split(';').map(|client| {
         let without_end = client.trim_end_matches(':');
-        // Java rejects an IPv6 address with no port after the colon, and an address made up only of colons.
+        // Keep the trailing colons if the address is IPv6 or consists only of colons, so that parsing fails later. Java
+        // rejects these addresses too.
         let client = match client.starts_with('[') || without_end.is_empty() {
             true => client,
             false => without_end,

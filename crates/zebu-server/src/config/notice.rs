@@ -183,8 +183,8 @@ pub enum NoticeKind {
         /// Why the name is probably a mistake.
         why: &'static str,
     },
-    /// Java ZooKeeper decodes the configuration file differently, so it created the data directory under a different
-    /// name. zebu uses that directory, because it holds the data.
+    /// The data directory's name is not ASCII, and Java ZooKeeper created the directory under a garbled form of that
+    /// name. zebu uses Java's directory, because it holds the data.
     DirectoryOfJava {
         /// The key.
         key: &'static str,

@@ -24,7 +24,7 @@ fn uses_quorum_tls(config: &Config) -> bool {
     config.is_distributed() && config.ensemble.tls.accepts_tls()
 }
 
-/// Settings that only configure a security feature. They have no effect while the feature is disabled.
+/// Settings that configure a security feature but do not enable it. They have no effect while the feature is disabled.
 struct Details {
     describes: fn(&str) -> bool,
     is_on: fn(&Config) -> bool,

@@ -83,7 +83,8 @@ const fn for_another_group(mode: u32) -> u32 {
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Ok(()) => sync_folder_of(path),
-        // On a read-only file system, deleting a file fails even if the file does not exist.
+        // Ignore any error if the file does not exist. Checking for `NotFound` is not enough, because a read-only file
+        // system returns a different error.
         Err(_) if !path.exists() => Ok(()),
         Err(error) => Err(error),
     }

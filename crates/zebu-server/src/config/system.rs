@@ -7,9 +7,11 @@ use super::notice::{Notice, NoticeKind, Place};
 use super::shell::{Assigned, UNKNOWN, Variables};
 use super::text::{self, Text};
 
-/// Environment variables that hold JVM options, lowest priority first. The JVM itself reads the first two before its
-/// command-line arguments, and the last one after them. Kafka's script passes `$KAFKA_OPTS` to the JVM, Debian's
-/// service passes `$JAVA_OPTS`, and Java ZooKeeper's start script passes `$SERVER_JVMFLAGS $JVMFLAGS`.
+/// Environment variables that hold JVM options, lowest priority first.
+///
+/// The JVM itself reads `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS` before its command line, and `_JAVA_OPTIONS` after
+/// it. The rest are passed on the command line: `KAFKA_OPTS` by Kafka's script, `JAVA_OPTS` by Debian's service, and
+/// `SERVER_JVMFLAGS` and `JVMFLAGS` by Java ZooKeeper's start script.
 const VARIABLES: [&str; 7] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -162,7 +164,8 @@ impl SystemProperties {
             }
         };
         let folder = folder.filter(|_| environment(SOURCED).is_none_or(|value| value.is_empty()));
-        // The start scripts set `ZOOCFGDIR` without exporting it, so it is missing from the environment.
+        // Supply `ZOOCFGDIR` (the configuration directory) for shell files that refer to it. It is missing from the
+        // environment, because the start scripts set it without exporting it.
         let folder_name = folder.map(|folder| folder.display().to_string());
         let environment = |name: &str| match name {
             "ZOOCFGDIR" if folder_name.is_some() => folder_name.clone(),

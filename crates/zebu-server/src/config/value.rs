@@ -13,8 +13,8 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// A switch that is turned on by one specific value, `word`. For example, `skipACL` is on if its value is `yes`,
-    /// and off for any other value, even `true`. The `otherwise` field holds the usual "off" value, such as `no`.
+    /// A two-way setting that recognizes one exact value, `word`, and treats every other value as `otherwise`. For
+    /// example, `skipACL` recognizes only `yes`, so even `true` means `no`.
     Word {
         word: &'static str,
         otherwise: &'static str,

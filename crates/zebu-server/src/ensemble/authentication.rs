@@ -305,7 +305,8 @@ fn name_in_dns(address: IpAddr) -> Option<String> {
 
 /// Returns the host in a Kerberos principal of the form `name/host@REALM`.
 fn host_of(principal: &str) -> Option<&str> {
-    // An escaped separator is part of the name: `x\/zk1@REALM` has no host.
+    // Reject principals that contain escapes, because splitting them could give the wrong host. For example,
+    // `x\/zk1@REALM` has no host: the escaped slash is part of the name.
     if principal.contains('\\') {
         return None;
     }

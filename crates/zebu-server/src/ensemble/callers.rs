@@ -43,10 +43,11 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs a refused connection on `port` if its first bytes explain the refusal: a text protocol such as HTTP, or an
-    /// unexpected TLS handshake. Port probes and recent duplicates are not logged. Returns `true` for
-    /// `CallerKind::Unknown`, which could be a real ZooKeeper server; the calling code must then log the refusal
-    /// itself.
+    /// Logs that `port` refused a connection for sending text (such as HTTP) or an unexpected TLS handshake. Port
+    /// probes and recent duplicates are not logged.
+    ///
+    /// Returns `true` if the calling code must log the refusal itself. That is the case for `CallerKind::Unknown`,
+    /// because the peer could be a real ZooKeeper server.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,

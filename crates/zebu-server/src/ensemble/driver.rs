@@ -223,9 +223,10 @@ impl EnsembleDriver {
 
 /// Clears the digest of a tree that was received from a leader.
 ///
-/// A tree from a Java leader may already include parts of transactions newer than its zxid. Its digest then matches no
-/// transaction, which would make the digests in the log look wrong at the next start. Java learners write an empty
-/// digest too. The digest cannot simply be omitted, because a Java server would misread the next section as the digest.
+/// A snapshot from a Java leader may already include parts of transactions newer than the snapshot's zxid, so its
+/// digest may not match the tree as of any one transaction. Saving such a digest would cause false digest mismatches
+/// when the log is replayed at the next start. The digest is set to zero, as on Java learners, rather than omitted: a
+/// Java server would misread the snapshot's next section as the digest.
 ///
 /// Source: `DataTree.serializeZxidDigest`.
 fn without_digest(sections: Sections) -> Sections {
@@ -589,7 +590,8 @@ impl Outside for ServerOutside {
         if let Some(link) = &self.links.leader {
             link.flush();
         }
-        // Only a follower that serves observers has both a leader and learners.
+        // Measure how long a follower takes to relay transactions to its observers. Only such a follower has both a
+        // leader and learners.
         let relaying_since = (self.links.leader.is_some() && self.links.learners.has_informs()).then(Instant::now);
         self.links.learners.flush(self.host.replies.now);
         if let Some(since) = relaying_since {

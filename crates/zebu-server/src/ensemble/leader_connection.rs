@@ -34,8 +34,8 @@ use crate::thread::guarded;
 /// leader's port may not be open yet. If the port does not open in time, the learner assumes that the elected server is
 /// unreachable or no longer the leader.
 ///
-/// Java ZooKeeper waits for `initLimit` by default. But most operators size `initLimit` for transferring a large tree,
-/// so a learner would waste all that time if the leader's machine is down.
+/// These limits are much shorter than Java ZooKeeper's default, `initLimit`. Most operators make `initLimit` long
+/// enough to transfer a large tree, and a learner would waste all that time if the leader's machine is down.
 const PATIENCE: Patience = Patience {
     answer: Duration::from_millis(1500),
     again: Duration::from_millis(1500),

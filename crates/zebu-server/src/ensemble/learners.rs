@@ -17,9 +17,11 @@ use crate::links::link::{Link, TreeSource};
 /// of 100 bytes each, a stalled observer reaches the limit in 17 seconds. By then, it has usually been disconnected for
 /// exceeding `syncLimit` anyway.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
-/// Maximum size of the proposals buffered for followers, in bytes. If the quorum depends on a stalled follower, all
-/// requests in flight can pile up in that follower's queue. To avoid disconnecting the follower for this alone, the
-/// value must exceed the limit on requests in flight (256 MiB, see `limits.rs`).
+/// Maximum size of the proposals buffered for followers, in bytes. Above this limit, the slowest follower is
+/// disconnected.
+///
+/// The value must exceed the limit on requests in flight (256 MiB, see `limits.rs`). When a follower that the quorum
+/// needs stalls, all those requests can pile up in its queue, and that alone must not get it disconnected.
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
 /// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
@@ -29,9 +31,9 @@ const OBSERVERS_SENT_AT_ONCE: usize = 3;
 /// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
 /// [`Learners::take_turns`] sends them later, to one observer at a time.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Batch size for writes to passive observers (those that have not forwarded a request recently). The node thread
-/// writes to one such observer per millisecond on average. With a batch size of 3, an otherwise idle thread wakes every
-/// 3 ms and writes to three observers.
+/// Maximum number of socket writes in one call to `Learners::take_turns`, which sends deferred transactions to
+/// observers. The target rate is one observer per millisecond, so with a value of 3, an otherwise idle node thread
+/// wakes every 3 ms and writes to three observers.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -41,8 +43,8 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// Position in the round-robin that sends deferred transactions to observers: the observer served last, and when.
-    /// The next search starts after this observer.
+    /// The observer that was most recently sent its deferred transactions, and when. Observers are served round-robin,
+    /// so the next turn goes to an observer after this one.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
@@ -279,9 +281,9 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Sends deferred transactions to passive observers. An observer is passive if it has not forwarded a client
-    /// request recently, so the delay holds up no replies. Observers are served round-robin, one per millisecond. This
-    /// costs at most 1,000 socket writes per second, however many observers there are.
+    /// Sends deferred transactions to passive observers: those that have not forwarded a client request recently, and
+    /// so are not waiting for a result. Observers are served round-robin, one per millisecond. This costs at most 1,000
+    /// socket writes per second, however many observers there are.
     pub(super) fn take_turns(&mut self, now: Millis) {
         let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
         let mut turns = due.min(TURNS_AT_ONCE);

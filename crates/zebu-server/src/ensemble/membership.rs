@@ -61,7 +61,8 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
                 Some((_, Ok(addresses))) => {
                     let listen = listen_at(&addresses, address.port);
                     let there = port.listen;
-                    // If the port is open on all interfaces, clients can already use the new address.
+                    // Reopen the port only if clients cannot already reach it at the new address. A port that is open
+                    // on all interfaces needs reopening only if the port number has changed.
                     if listen.port != there.port || (there.host.is_some() && there.host != listen.host) {
                         shared.new_client_port.put(listen);
                         port.listen = listen;

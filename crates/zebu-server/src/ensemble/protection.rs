@@ -84,7 +84,8 @@ impl Greeter {
         match tasks.join_next().await {
             Some(Ok(result)) => result,
             Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The handshake cannot have been cancelled, because its runtime lives as long as `self`.
+            // This arm is never reached. It would mean that the handshake task was cancelled, but the task's runtime
+            // lives as long as `self`.
             _ => std::future::pending().await,
         }
     }

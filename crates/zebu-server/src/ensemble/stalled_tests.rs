@@ -202,8 +202,8 @@ fn an_ensemble_makes_progress_while_the_leaders_disk_is_stalled() {
     voters.stop();
 }
 
-/// A follower whose tree differs from the leader's must report this while it is still following. It must not wait until
-/// the leader stops sending messages.
+/// A follower whose tree differs from the leader's must show the digest mismatch in `mntr` right away, not only after
+/// it loses the leader.
 #[test]
 fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     let voters = Voters::start(2);

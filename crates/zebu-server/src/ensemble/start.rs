@@ -157,8 +157,8 @@ fn member_config(config: &Config) -> MemberConfig {
         observer_election_delay_ms: ensemble.observer_election_delay_ms,
         observer_reconnect_delay_ms: ensemble.observer_reconnect_delay_ms,
         unlogged_bytes_max: UNLOGGED_BYTES_MAX,
-        // A version above 0 means that the ensemble has committed this configuration. A configuration written by an
-        // operator has no version.
+        // Assume that this server has already been a member if its configuration has a version above 0. Only
+        // configurations committed by the ensemble have a version; those written by an operator do not.
         was_member: ensemble.membership.version > ConfigVersion::default(),
     }
 }

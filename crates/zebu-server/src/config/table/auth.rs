@@ -6,8 +6,8 @@ use super::super::value::Set;
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Describes the allowed authentication providers: only those built into Java ZooKeeper. Configuring any other provider
-/// must prevent startup. Ignoring it would leave the data that it protects open to everyone.
+/// Error message text that lists the allowed authentication providers: those built into Java ZooKeeper. Any other
+/// provider prevents startup, because running without it would leave the data that it protects open to everyone.
 const PROVIDERS: &str = "a provider of org.apache.zookeeper.server.auth (SASL, X509, Digest, IP or Ensemble), because zebu cannot load \
     other Java classes";
 

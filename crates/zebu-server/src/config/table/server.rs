@@ -75,7 +75,7 @@ pub(super) static KEYS: &[Key] = &[
         "tickTime",
         FileOnly,
         Set::Count {
-            // The maximum session timeout defaults to 20 ticks, which must fit in a Java `int`.
+            // Limit the tick length so that 20 ticks, the default maximum session timeout, fit in a Java `int`.
             range: [1, INT_MAX / 20],
             unit: MS,
             set: |d, ms| d.config.tick_time_ms = ms,

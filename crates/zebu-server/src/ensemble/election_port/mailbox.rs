@@ -8,8 +8,8 @@ use super::link::Link;
 
 /// What to do with an incoming connection once the other server has sent its server id (sid).
 pub(super) enum Arrival {
-    /// Keep the incoming connection. Of any two servers, the one with the larger sid must open the connection, and here
-    /// that is the other server.
+    /// The other server has the larger server id, so this server keeps the connection. Two servers always use the
+    /// connection opened by the one with the larger id.
     Connection(Box<Link>),
     /// The other server has the lower server id, so this server closes the connection and opens its own. It first tries
     /// any addresses that the other server sent.

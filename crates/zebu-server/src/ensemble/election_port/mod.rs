@@ -143,9 +143,11 @@ impl ElectionPort {
         }
     }
 
-    /// Moves the election port to new addresses in the background, retrying any that cannot be bound. As soon as one
-    /// new address is bound, the server stops listening on the old addresses and advertises the new ones. It also does
-    /// so if a new address is in use, so that two servers can swap addresses without waiting for each other forever.
+    /// Moves the election port to new addresses in the background, retrying any that cannot be bound.
+    ///
+    /// The server closes the old addresses and advertises the new ones as soon as one bind succeeds or fails with
+    /// "address in use". Without the second condition, two servers that swap addresses would wait for each other
+    /// forever.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.

@@ -242,8 +242,9 @@ impl PeerTask {
         };
         let greeted = match connected {
             Ok(dialled) => {
-                // The peer is running, so it may be about to connect to us. Wait briefly before sending our initial
-                // message, because that message would make the peer drop its own new connection.
+                // The peer accepted our connection, so it is running and may be about to connect to us. Wait briefly
+                // for its connection before sending our initial message, which would make the peer drop that
+                // connection.
                 if let Some(until) = self.is_calling_back_until.take() {
                     tokio::select! {
                         biased;

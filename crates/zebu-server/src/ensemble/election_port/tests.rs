@@ -341,7 +341,7 @@ async fn a_server_that_accepts_connections_but_never_responds_is_unreachable() {
             () = closes_all => {}
             () = server.becomes(false, silent) => {}
         }
-        // Reconnect. This time, the previously silent server sends a notification.
+        // The unreachable peer recovers and sends a notification on a new connection. The server must receive it.
         let mut socket = if silent == 1 {
             patient("a call", listener.accept()).await.unwrap().0
         } else {
