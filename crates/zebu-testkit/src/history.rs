@@ -47,7 +47,7 @@ pub struct Record {
     pub outcome: Outcome,
 }
 
-/// A request, with all the details that the checks need.
+/// A recorded request, with all the details that the history checker needs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Request {
     /// Creates a node with unique data, so that reads show which request wrote it.

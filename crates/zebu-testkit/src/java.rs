@@ -81,7 +81,8 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
     if let Some(mib) = options.heap_mib {
         command.arg(format!("-Xms{mib}m")).arg(format!("-Xmx{mib}m"));
     }
-    // The JVM decodes digest passwords with its default charset, so set it to UTF-8 to match current servers.
+    // Set the JVM's default charset to UTF-8, as on current servers, because Java ZooKeeper uses that charset to decode
+    // `digest` passwords.
     command.args([
         "-Dfile.encoding=UTF-8",
         "-Djava.awt.headless=true",

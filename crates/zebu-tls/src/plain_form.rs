@@ -85,7 +85,8 @@ pub(crate) fn check(
     intermediates
         .retain(|issuer| check_dates(issuer, now).is_ok() && is_signed_well(issuer) && may_issue_below(issuer));
     // Search breadth-first for a chain to a trusted CA. The queue holds partial chains whose top certificate still
-    // needs an issuer. Each intermediate is reached by its shortest chain first, so it needs to be visited only once.
+    // needs an issuer. Each intermediate certificate is visited only once, because a breadth-first search finds the
+    // shortest chain to it first.
     let mut open = VecDeque::from([Rc::new(Chain {
         certificate,
         below: None,
@@ -176,11 +177,11 @@ fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }
 
-/// Returns whether the peer may use this certificate in the given `role`, as TLS client or server. X.509 version 1 has
-/// no usage restrictions, so those certificates always pass. All others must permit both signing and the role.
+/// Returns whether the peer may use this certificate in the given `role`, as TLS client or server.
 ///
-/// Normal client and server certificates pass only if `is_ordinary` is set. CA certificates and certificates with
-/// `anyExtendedKeyUsage` do not need that flag.
+/// X.509 version 1 certificates always pass, because they have no usage restrictions. Any other certificate must permit
+/// both signing and the role. Unless `is_ordinary` is set, it must also be a CA certificate or have
+/// `anyExtendedKeyUsage`.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;

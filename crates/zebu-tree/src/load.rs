@@ -106,8 +106,8 @@ impl Loader {
         }
         let no_parent = || LoadError::NoParent { path: path.into() };
         let (parent, name) = zebu_proto::path::split(path).ok_or_else(no_parent)?;
-        // Reject paths such as `//a`, which would otherwise be loaded as `/a`. A valid path never has `/` as its
-        // parent, because snapshots use the empty path for the root.
+        // Reject paths such as `//a`, which would otherwise be loaded as `/a`. Splitting `//a` gives the parent `/`,
+        // whereas splitting the valid path `/a` gives the empty string, which denotes the root in snapshots.
         if parent == "/" {
             return Err(no_parent());
         }

@@ -277,9 +277,9 @@ impl Nodes {
 
     /// Modifies a node by calling `change` on it. Cannot replace the node's data.
     ///
-    /// Nodes with children or updated metadata are stored together with `Body::prefix`, the CRC-32 of their path and
-    /// data. So if `change` modifies the children or the metadata, it must make sure that `prefix` is set. Otherwise,
-    /// storing the node can panic.
+    /// If `change` modifies the children or the metadata, it must make sure that `Body::prefix`, the CRC-32 of the
+    /// node's path and data, is set. The encoding of such a node includes that checksum, so this method can panic if
+    /// the checksum is missing.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();

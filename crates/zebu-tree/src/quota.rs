@@ -58,9 +58,10 @@ pub fn is_fatal(path: &str) -> bool {
     !limited.any(|char| char == '/') || begins_with_limits()
 }
 
-/// A variant of [`readable`] for creating a node. Returns quota limits in a form that all Java servers can parse, or
-/// `None` to store `data` unchanged. A new `zookeeper_stats` node needs no conversion, because the server immediately
-/// overwrites its data with the current usage.
+/// Like [`readable`], but for a node that is being created.
+///
+/// Returns quota limits in a form that all Java servers can parse, or `None` to store `data` unchanged. Always returns
+/// `None` for a `zookeeper_stats` node, because the server immediately overwrites its data with the current usage.
 #[must_use]
 pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
     if path.ends_with(STATS) {

@@ -301,9 +301,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // A node that is recreated along with an ancestor must keep its `cversion`. Its parent has no match in
-                // the snapshot, so look the node up by its full path. Skip the lookup if `counters` is empty, because
-                // no ancestor is being recreated in that case.
+                // An ancestor of this node will be deleted. If the restore then recreates both, this node must keep its
+                // `cversion`, so search the snapshot for its full path. The search is unnecessary if `counters` is
+                // empty, because every ancestor that will be recreated has an entry there.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -450,7 +450,7 @@ impl Restoration {
         let data = wanted.nodes.value(&body).to_value();
         let acl = wanted.acls.rights(body.acl).list();
         let is_new = plan & CREATE != 0;
-        // A create always sets the data version and the ACL version to 0.
+        // A new node starts with data version 0 and ACL version 0, so any other version needs a separate update.
         let needs_data = plan & DATA != 0 || is_new && stat.version != 0 && !is_usage(plan, body.name);
         let needs_acl = plan & ACL != 0 || is_new && stat.aversion != 0;
         let counter = self.counter(slot);
@@ -544,8 +544,8 @@ impl Tree {
         }
     }
 
-    /// Estimates the size in bytes of the changes needed to restore a node. The node's path can appear in these changes
-    /// up to four times.
+    /// Estimates the size in bytes of the changes needed to restore a node. The path is counted four times, because one
+    /// transaction may create the node, set its data, and create and delete a temporary child.
     fn change_bytes(&self, slot: Slot, path_length: usize) -> usize {
         let body = self.nodes.body(slot);
         let entries = self.acls.rights(body.acl).list().entries().unwrap_or_default();

@@ -54,8 +54,9 @@ impl Settings {
         }
     }
 
-    /// Returns a transaction size limit, in bytes, that every server can handle when reading its log. The limit is
-    /// derived from `jute.maxbuffer`, because Java servers refuse transactions larger than a multiple of that setting.
+    /// Returns the size in bytes of the largest transaction that every server can read back from its log.
+    ///
+    /// This is twice `jute.maxbuffer`, the setting from which Java servers derive their own limit.
     #[must_use]
     pub const fn record_bytes_max(&self) -> usize {
         const FACTOR: usize = 2;

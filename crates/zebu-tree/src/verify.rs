@@ -43,8 +43,10 @@ pub struct Replayed {
     pub divergences: u64,
     /// The first digest mismatch.
     pub first: Option<Divergence>,
-    /// Whether the log ended too early to make the tree consistent. A snapshot that was written during updates can
-    /// contain parts of later transactions, and the log must supply those transactions in full.
+    /// Whether the tree may still be inconsistent because the log ended too early.
+    ///
+    /// A fuzzy snapshot can contain parts of the transactions that were applied while it was being written. The tree is
+    /// consistent only after all those transactions have been replayed from the log.
     pub is_fuzzy: bool,
 }
 
@@ -73,9 +75,9 @@ impl Tree {
         }
         if expected == self.digest {
             if self.foreign_paths > 0 {
-                // The digests match despite non-ASCII paths, so the leader must be encoding paths as UTF-8, as zebu
-                // does. Discard the character set detected earlier. It can be stale even within one epoch, because a
-                // standalone server may have restarted with a different locale.
+                // The digests match despite non-ASCII paths, so the leader encodes paths as UTF-8, as zebu does. Forget
+                // any character set detected earlier, even in this epoch: a standalone server can restart with a
+                // different locale and stay in the same epoch.
                 self.charset = None;
             }
             return Verdict::Equal;

@@ -119,9 +119,10 @@ pub(crate) enum Next {
 pub(crate) struct Committed<'a> {
     /// The most recent transactions, kept in memory.
     pub(crate) recent: &'a RecentHistory,
-    /// The last transaction in the on-disk log, or `None` if log reads are disabled. Without log reads, a learner is
-    /// sent all its missing transactions at once, because the server relies on an empty log read to wait between
-    /// batches.
+    /// The last transaction in the on-disk log, or `None` if log reads are disabled.
+    ///
+    /// Disabling log reads also disables batching, because the pause between batches is implemented as an empty log
+    /// read (see `CatchUp::pause`). A learner is then sent all its missing transactions at once.
     pub(crate) durable: Option<Zxid>,
 }
 
@@ -233,8 +234,9 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // DIFF must not carry a zxid lower than the learner's own (`after`). `last` is lower if the learner is at
-            // the start of a new epoch, such as 0x300000000, while this server's last transaction is in an earlier one.
+            // Use the higher of the two zxids, because DIFF must not carry one below the learner's own (`after`). The
+            // learner's zxid can mark the start of an epoch, such as 0x300000000, while this server's last transaction
+            // is still in an earlier epoch.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -305,8 +307,10 @@ impl CatchUp {
         })
     }
 
-    /// Waits until the learner has received everything sent so far, by requesting an empty log read. The server's I/O
-    /// layer answers a log read only after it has delivered all earlier data, so the answer ends the wait.
+    /// Pauses the synchronization until the learner has received everything sent so far.
+    ///
+    /// The pause is implemented as an empty log read. This works because the server's I/O layer completes a log read
+    /// only after it has delivered all earlier data to the learner.
     const fn pause(&mut self, sent: Zxid) -> Next {
         self.needed_after = Some(sent);
         self.is_pausing = true;

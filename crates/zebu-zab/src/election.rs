@@ -138,8 +138,8 @@ struct Looking {
     /// Deadline for the other voter's vote in a two-voter ensemble. After this time, a silent voter is treated as
     /// unreachable.
     alone_at: Millis,
-    /// If no leader is found by this time, this server also asks the observers for the current configuration. Its own
-    /// list of voters may be out of date.
+    /// If no leader is found by this time, this server also asks the observers for the current configuration, in case
+    /// its own list of voters is out of date.
     asks_observers_from: Millis,
     /// The epoch of a leader that this server refuses to join, if any. A leader is refused if its epoch is older than
     /// that of this server's last transaction.
@@ -242,9 +242,9 @@ impl Election {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server with no candidate starts at round 0, so that it adopts the other servers' round. If its round were
-        // higher than theirs, it would ignore their proposals and never vote for anyone. Non-voters start at round 0
-        // too, because a configuration that they have not seen yet may make them voters.
+        // A server that proposes no candidate starts at round 0, and later adopts the other servers' round. If it were
+        // in a higher round than they are, it would ignore their proposals and never vote. This matters even for a
+        // non-voter, which may have become a voter in a configuration that it has not seen yet.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -268,9 +268,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // Send the previous leader a vote for ourselves instead of an empty vote. That leader refused us, possibly
-            // because we have accepted a later epoch. It will keep refusing until it learns our epoch and last zxid,
-            // and an empty vote does not include them.
+            // The previous leader refused this server, possibly because this server has accepted a later epoch. That
+            // leader will keep refusing until it learns this server's epoch and last zxid. An empty vote contains
+            // neither, so send that leader a vote for this server instead.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -393,9 +393,9 @@ impl Election {
             return None;
         }
         if !self.members.is_known_voter(from) {
-            // The sender is not a known voter, so it gets a reply only if it is looking for a leader. While this server
-            // is also looking, repeats of the same vote are ignored. Otherwise, two servers that do not recognize each
-            // other as voters could reply to each other endlessly at full network speed, as Java servers can.
+            // Reply to a non-voter only if it is looking for a leader. If this server is looking too, do not reply to
+            // repeats of the same vote. Without these limits, two servers that do not recognize each other as voters
+            // could exchange replies endlessly at full network speed, as Java servers can.
             if notification.state == PeerState::Looking {
                 match self.looking {
                     Some(_) => self.answer_once(from, notification, out),

@@ -165,8 +165,8 @@ impl RecentHistory {
     #[must_use]
     pub(crate) fn plan(&self, peer: Zxid, logged_after: Option<Zxid>) -> SyncPlan {
         let last = self.last();
-        // A zxid with counter 0 only marks the start of an epoch. If the learner is at that point, it has no
-        // transaction in that epoch to truncate.
+        // A learner whose last zxid has counter 0 has entered that epoch but logged nothing in it, so there is nothing
+        // to truncate.
         let names_no_txn = peer.counter() == 0;
         if peer == last {
             return SyncPlan::Diff { after: peer };
@@ -226,8 +226,10 @@ impl LogPart {
             .all(|entry| follows(core::mem::replace(&mut last, entry.zxid), entry.zxid))
     }
 
-    /// Returns whether this batch starts right after the zxid `last` and has no gaps. A zxid that marks the start of an
-    /// epoch has no log record, so if `last` is such a zxid, any older record may precede the batch.
+    /// Returns whether this batch starts right after the zxid `last` and has no gaps.
+    ///
+    /// Normally, the log record before the batch must be `last` itself. But if `last` marks the start of an epoch, it
+    /// has no record, so it only needs to fall between the preceding record and the batch.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -328,9 +330,8 @@ mod tests {
         }
     }
 
-    /// A zxid that marks the start of an epoch, such as 0x300000000, belongs to no transaction and so is absent from
-    /// the leader's log. A learner that reports one as its last zxid must not be asked to truncate its log for that
-    /// reason.
+    /// A learner's last zxid may mark the start of an epoch, such as 0x300000000. No transaction has such a zxid, so
+    /// the leader will not find it in its log. The leader must not mistake this for a diverged history and send TRUNC.
     #[test]
     fn sync_plans_handle_a_last_zxid_at_the_start_of_an_epoch() {
         let older = SyncPlan::Older;

@@ -423,9 +423,9 @@ impl Learner {
         if last == wanted {
             self.stage = Stage::Syncing;
         } else {
-            // This server lacks the transaction that the leader asked it to truncate to. Reconnect and request the
-            // whole tree. Repeating the handshake is safe: this server has already accepted the epoch, so the leader
-            // will not count its acceptance twice.
+            // This server lacks the transaction that the leader asked it to truncate to, so reconnect and request the
+            // whole tree. Repeating the handshake cannot make this server count twice towards the epoch's quorum,
+            // because the leader does not count a learner that had accepted the epoch before connecting.
             self.wants_snapshot = true;
             self.stage = Stage::Connecting;
             out.push(LearnerEffect::Connect(self.leader).into());

@@ -36,8 +36,8 @@ pub struct Habits {
     pub must_answer: bool,
     /// Maximum pause between the client's steps.
     pub think: Duration,
-    /// Maximum size of the batches of random requests that the client sends without waiting for replies. A value of 1
-    /// turns these batches off. The client still pipelines a few specific sequences, such as a sync followed by a read.
+    /// Maximum number of random requests that the client pipelines. Even with a value of 1, the client still pipelines
+    /// a few fixed sequences, such as a `sync` followed by a read.
     pub in_flight: u64,
     /// Maximum number of padding bytes that the client appends to the node data it writes.
     pub filling: u64,

@@ -26,10 +26,11 @@ pub const LOCKED: &str = "/locked";
 /// children of their own.
 pub const OWN: &str = "/o";
 
-/// Users that appear in ACLs. At the start of a test run, each user's ACL is set permanently on one of the
-/// [`REGISTERS`] nodes, so the servers never see a new ACL during the run. A new ACL could make Java ZooKeeper write a
-/// snapshot that it cannot load: it writes its table of ACLs before the nodes, so a node could refer to an ACL that is
-/// missing from the table.
+/// Users that appear in ACLs.
+///
+/// Each user's ACL is set permanently on one of the [`REGISTERS`] nodes before the test run, so that no new ACL appears
+/// during the run. This avoids a bug in Java ZooKeeper, which writes a snapshot's ACL table before its nodes. An ACL
+/// created in between is missing from the table, which can make the snapshot impossible to load.
 pub(crate) const USERS: [&str; 4] = ["ann:x", "bob:x", "eve:x", "tom:x"];
 
 /// Maximum number of ephemeral nodes per client.

@@ -103,8 +103,8 @@ impl Responders {
                 Err(failure) => undecided.push(failure.to_string()),
             }
         }
-        // OCSP responses arrive in any order, so report the failure whose text sorts first. The message must be the
-        // same every time, because the logging code recognizes repeated refusals by their text.
+        // If several requests failed, report the error that sorts first. The message must be the same for every
+        // handshake, because the logging code recognizes repeated refusals by their text.
         match undecided.into_iter().min() {
             Some(reason) => Err(Unconfirmed::Undecided(reason)),
             None => Ok(()),

@@ -26,9 +26,9 @@ fn with_ttl_nodes() -> Settings {
     }
 }
 
-/// `Pending` keeps one hash table record per changed node, and must remove the right records when a transaction is
-/// applied. The zxid alone cannot identify a record: a large multi creates many records with the same zxid, and some of
-/// them collide in the table. So the full path hash must be compared too.
+/// Applying a transaction must remove all its records from the hash table in `Pending`. A large multi has one record
+/// per changed node, all with the same zxid. Some of these collide in the table, so `Pending` must compare the full
+/// path hash as well as the zxid to remove the right one.
 #[test]
 fn nothing_is_pending_after_the_last_transaction_is_applied() {
     let mut bench = Bench::new(Settings::default());
@@ -397,7 +397,8 @@ fn flags_determine_the_kind_of_node_inside_a_multi() {
     }
 }
 
-/// Java's `EphemeralType.TTL` reads two formats but writes only one. In both, the TTL is in the low 40 bits.
+/// Like Java's `EphemeralType.TTL`, zebu reads a TTL node's owner field in both the current and the 3.5.3 format, but
+/// writes only the current one. In both formats, the TTL is in the low 40 bits.
 #[test]
 fn times_to_live_are_written_in_one_form() {
     let rules = OwnerRules {

@@ -113,9 +113,9 @@ impl Leader {
     /// the leader rejects the voter but keeps leading. If the leader stepped down, the voter could win the next
     /// election and overwrite committed transactions.
     ///
-    /// Continuing to lead is correct wherever the later epoch came from. If a newer leader exists, this leader will
-    /// soon lose its quorum anyway. If the other servers were wiped or restored from a backup, electing the voter would
-    /// bring the discarded data back.
+    /// The later epoch has two possible explanations. If a newer leader exists, continuing to lead is harmless, because
+    /// this leader will soon lose its quorum anyway. If the other servers were wiped or restored from a backup,
+    /// continuing to lead keeps the voter from bringing the discarded data back.
     fn may_win(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -212,10 +212,10 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// Normally the server steps down so that the voter can be elected instead. For two kinds of voter, it does so only
-    /// if there is no quorum without them. The first is a zero-weight voter: it cannot lead, so a new election would
-    /// have the same result. The second is a voter that appears only in an uncommitted configuration: it may hold
-    /// transactions that can no longer be committed.
+    /// Normally this server steps down so that the voter can be elected instead. But a zero-weight voter cannot lead,
+    /// so a new election would change nothing. And a voter that appears only in an uncommitted configuration may hold
+    /// transactions that can no longer be committed. In these two cases, this server steps down only if it cannot form
+    /// a quorum without the voters that have longer histories.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

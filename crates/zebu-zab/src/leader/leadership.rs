@@ -173,10 +173,10 @@ impl Leader {
             self.close(id, why, out);
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
-            // Followers that are still synchronizing count towards the quorum here, as in Java's `Leader.lead`. This is
-            // safe, because no other server can get a quorum while they follow this leader. If the leader stepped down
-            // instead, clients would be disconnected and snapshot transfers would start over. The cost is that commits
-            // may be delayed until a failed follower times out.
+            // Step down if too few followers remain for a quorum. As in Java's `Leader.lead`, followers that are still
+            // synchronizing count too, because stepping down would disconnect clients and restart snapshot transfers.
+            // Counting them is safe: no other server can get a quorum while they follow this leader. The drawback is
+            // that commits may be delayed until a failed follower times out.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);

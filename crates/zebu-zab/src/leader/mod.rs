@@ -257,8 +257,10 @@ pub struct Leader {
 }
 
 /// The leader steps down when the counter part of the zxid reaches this value, so that the counter does not overflow.
-/// Stepping down can take one and a half ticks, during which the leader's own clients continue to write. The remaining
-/// zxids cover that time: they last more than three seconds at a million transactions per second.
+///
+/// The value leaves about 16 million zxids spare, because the leader's own clients keep writing while it steps down.
+/// That takes up to one and a half ticks (typically three seconds), so the margin is enough even at a million
+/// transactions per second.
 const COUNTER_END: u32 = 0xff00_0000;
 
 type Effects = Vec<RoleOutput<LeaderEffect>>;

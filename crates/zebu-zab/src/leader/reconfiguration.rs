@@ -65,9 +65,10 @@ impl Leader {
             .collect()
     }
 
-    /// Assigns a version to a configuration that has none yet. Other servers can then see that a running ensemble has
-    /// used this configuration. The version is the zxid that marks the start of this epoch. Learners adopt the
-    /// versioned configuration when they synchronize with this leader.
+    /// If the configuration has no version yet, gives it this epoch's starting zxid as its version.
+    ///
+    /// A nonzero version shows other servers that a running ensemble has used the configuration. Learners adopt the new
+    /// version when they synchronize with this leader.
     pub(super) fn number_first_config(&mut self, out: &mut Effects) {
         if !self.members.is_dynamic() || self.members.last_seen().version != ConfigVersion(0) {
             return;

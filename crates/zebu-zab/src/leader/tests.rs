@@ -268,8 +268,8 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
 }
 
 /// A follower restarts with uncommitted proposals in its log, and must discard them. TRUNC cuts the log back to the
-/// last committed transaction, which works only if the follower has logged that transaction. The leader can be sure of
-/// this only if it sent the transaction as a proposal. Otherwise the leader sends a snapshot.
+/// last committed transaction, so that transaction must be in the follower's log. The leader therefore uses TRUNC only
+/// if it sent that transaction to the follower as a proposal, and sends a snapshot otherwise.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -331,8 +331,8 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     bench.flushed(one);
     let committed = bench.hear(TWO, &ack(one));
     assert_eq!(committed.last(), Some(&Effect(LeaderEffect::Synced(SyncId(2)))));
-    // An acknowledgement of a later proposal confirms leadership, just like a ping reply. The leader must answer the
-    // sync before it commits that proposal, because a Java follower expects replies in order (found by chaos tests).
+    // A quorum of ACKs for a proposal made after a `sync` confirms leadership too. The leader must answer the `sync`
+    // before it commits that proposal, because a Java follower expects replies in order (found by chaos tests).
     assert_eq!(bench.sync(3), vec![ping(one)]);
     bench.propose(two);
     bench.flushed(two);

@@ -138,7 +138,7 @@ fn the_history_is_durable_before_the_epoch_and_the_epoch_before_its_acknowledgem
             Effect(LearnerEffect::Serve(Epoch(2)))
         ]
     );
-    // ZOOKEEPER-4394: this transaction was proposed before NEWLEADER and committed after it.
+    // ZOOKEEPER-4394: the follower must apply a transaction that was proposed before NEWLEADER but committed after it.
     assert_eq!(
         follower.hear(LeaderMessage::Commit { zxid: zxid(2, 1) }),
         vec![Effect(LearnerEffect::Commit(zxid(2, 1)))]

@@ -62,8 +62,8 @@ fn a_change_and_later_proposals_need_quorums_of_both_configurations() {
     );
     bench.propose(next);
     bench.flushed(next);
-    // Servers 1 and 2 form a quorum in the old configuration. In the new one, only server 1 has the transaction, which
-    // is not enough for a quorum.
+    // Server 2's acknowledgement commits nothing. Servers 1 and 2 form a quorum in the old configuration, but not in
+    // the new one, {1, 4, 5}.
     assert_eq!(bench.hear(TWO, &ack(next)), vec![]);
     let committed = bench.hear(FOUR, &ack(CHANGE));
     let leader = Sid(1);
@@ -239,8 +239,8 @@ fn a_leader_that_moves_to_another_address_is_replaced() {
     assert!(committed.iter().any(is_named), "{committed:?}");
 }
 
-/// ZOOKEEPER-1783: a newly added server starts with configuration version 0, so the ensemble's first configuration
-/// needs a different version.
+/// ZOOKEEPER-1783: the leader gives the ensemble's first configuration a nonzero version, to distinguish it from the
+/// configuration that a newly added server starts with, which has version 0.
 #[test]
 fn the_first_configuration_gets_a_number_with_its_first_epoch() {
     let members = Members::dynamic(config(&[1, 2, 3], Zxid::ZERO), None);
