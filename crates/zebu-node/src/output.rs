@@ -187,8 +187,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // The bytes that were in `tail` at the mark now form the start of the first chunk after the mark. Chunks
-            // are removed from the back, so the final iteration moves those bytes into `tail` again.
+            // Restore `tail`. The bytes that it held when `mark` was created have since moved into the first chunk
+            // after the mark. That chunk is the last one this loop pops, so it ends up as `tail`.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

@@ -102,8 +102,8 @@ impl Replica {
         }
     }
 
-    /// Returns whether clients may read the tree. While the server has no leader, the tree may reflect transactions
-    /// that will later be discarded.
+    /// Returns whether clients may read the tree. Reads can be unsafe while the server has no leader, because the tree
+    /// may then reflect transactions that will later be discarded.
     #[must_use]
     pub const fn is_serving(&self) -> bool {
         self.is_serving

@@ -227,9 +227,9 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Keeps a delay of `ms` milliseconds from being mistaken for a pause of the whole process. Normally, a long gap
-    /// between calls to [`SessionTracker::next_expired`] counts as a pause, and every session gets extra time. Call
-    /// this if the server kept serving clients during the gap, since their sessions then need no extra time.
+    /// Records that the server kept serving clients for `ms` milliseconds while the expiry check was delayed. Without
+    /// this call, a long gap between calls to [`SessionTracker::next_expired`] is taken to mean that the whole process
+    /// was paused, and every session gets extra time.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.looked_at = self.looked_at.map(|at| at.plus(ms));
     }

@@ -283,7 +283,7 @@ struct Event<'a> {
 }
 
 impl<C: Connection> WatchTable<C> {
-    /// Creates an empty table. A random seed prevents clients from predicting the table's order.
+    /// Creates an empty table. `hash_seed` should be random, so that clients cannot predict the hash values.
     #[must_use]
     pub fn new(hash_seed: u64) -> Self {
         let hash = FixedState::with_seed(hash_seed);
@@ -444,8 +444,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // These lookups find only other watches on the same path. The watch that is being added or removed is not in
-        // the table during this call.
+        // Check whether the path has any other data or recursive watch, from any connection and from this one. The
+        // watch being added or removed is not in the table during this call, so the lookups cannot find it.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);

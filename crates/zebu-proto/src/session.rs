@@ -31,9 +31,9 @@ pub fn password(session: SessionId) -> Password {
 /// Returns the first session id for a server that starts at `now`. The id consists of a one-byte server prefix (see
 /// [`server_byte`]), a 40-bit millisecond timestamp, and a 16-bit counter that starts at the random value `salt`.
 ///
-/// Java ZooKeeper uses no salt, and reads the time from its monotonic clock, which restarts at each reboot. Zebu reads
-/// the wall clock, which may be set back. Without a salt, a server that starts twice in the same millisecond would
-/// issue the same ids again.
+/// The timestamp comes from the wall clock, which may be set back, so a server can start twice with the same timestamp.
+/// Without the salt, it would then issue the same ids again. (Java ZooKeeper uses no salt, and reads the time from its
+/// monotonic clock, which restarts at each reboot.)
 ///
 /// Source: `org.apache.zookeeper.server.SessionTrackerImpl.initializeNextSessionId`.
 #[must_use]
@@ -44,15 +44,14 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
 }
 
 /// The top byte of the session ids that a server issues. As in Java ZooKeeper, this is the low byte of the server id,
-/// with the exceptions below.
+/// except that the top bit is cleared if the session ids would otherwise look like TTLs.
 ///
-/// A session id must never look like a TTL, because a znode's `ephemeralOwner` field can hold either. Otherwise,
-/// ephemeral nodes would outlive their session, and Java ZooKeeper could not load some of them at all. A TTL is marked
-/// by a top byte of 255, or by any top byte of 128 or more if `emulate353TTLNodes` is set. If the server id would
-/// produce such a byte, the top bit is cleared.
+/// A znode's `ephemeralOwner` field can hold either a session id or a TTL. A TTL is marked by a top byte of 255, or by
+/// any top byte of 128 or more if `emulate353TTLNodes` is set. If a session id were mistaken for a TTL, its ephemeral
+/// nodes would outlive the session, and Java ZooKeeper could not load some of them at all.
 ///
-/// As a result, two servers whose ids differ by 128 can share a top byte. Their session ids then differ only in the
-/// timestamp and the counter, like those issued by one server before and after a restart.
+/// Clearing the bit means that two servers whose ids differ by 128 can share a top byte. Their session ids then differ
+/// only in the timestamp and the counter, like those issued by one server before and after a restart.
 #[must_use]
 pub const fn server_byte(sid: Sid, rules: OwnerRules) -> u8 {
     let byte = sid.0.to_le_bytes()[0];

@@ -4,10 +4,11 @@
 //! which detects missing transactions that neither checksums nor zxids reveal, for example at the end of an epoch.
 //!
 //! A digest mismatch is logged but does not stop the server, because it does not prove that acknowledged data is
-//! missing. A Java server that replays a log onto a snapshot taken during writes may end up with different metadata,
-//! and hence different digests. Refusing such a data directory would cause a needless outage. Two faults do prove that
-//! data is missing or wrong, so the directory is refused if either occurs: missing zxids within an epoch (detected by
-//! the store), and a snapshot whose history differs from the log's.
+//! missing. For example, a Java server that replays a log onto a snapshot taken during writes may end up with different
+//! metadata than its leader, and hence different digests. Refusing its data directory would cause a needless outage.
+//!
+//! A data directory is refused if zxids are missing within an epoch (the store detects this), or if the snapshot's
+//! history differs from the log's. Either fault proves that data is missing or wrong.
 
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;
@@ -104,11 +105,12 @@ impl TreeSink {
     /// Verifies the tree against the digest stored in the snapshot. The digest describes the tree at a particular zxid,
     /// so this does nothing until log replay has reached that zxid.
     ///
-    /// A mismatch is not an error yet. Java ZooKeeper keeps applying transactions while it writes a snapshot, and reads
-    /// the digest last. The snapshot can therefore contain part of the next transaction, which the digest does not
-    /// cover. After a mismatch, replay checks the next transaction's digest instead. If the log ends before that
-    /// transaction, the mismatch is tolerated, because a Java follower can apply a transaction before writing it to
-    /// disk.
+    /// After a mismatch, replay checks the next transaction's digest before it reports an error. Java ZooKeeper keeps
+    /// applying transactions while it writes a snapshot, and reads the digest last. A valid snapshot can therefore
+    /// contain part of the next transaction, which the stored digest does not cover.
+    ///
+    /// If the log has no next transaction, the mismatch is tolerated, because a Java follower can apply a transaction
+    /// before writing it to disk.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -198,16 +200,16 @@ impl RecoverySink for TreeSink {
         self.tree = Some(loader.finish(zxid)?);
         self.recent.restart(zxid);
         match self.state {
-            // The snapshot has an empty digest (zxid 0), so a learner wrote it from a tree received from its leader.
-            // The leader kept applying transactions while it sent that tree, so the tree may include some effects of
-            // transactions after `zxid`.
+            // An empty digest (zxid 0) indicates that a learner wrote this snapshot from a tree sent by its leader. The
+            // leader may have applied transactions while sending, so the tree may include some effects of transactions
+            // after `zxid`.
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
-            // The tree is exactly the state at `zxid`, because no transactions were applied while this snapshot was
-            // being written. If the digest's zxid is below `zxid`, a new leader wrote the snapshot and named the file
-            // after the first zxid of its epoch. If `zxid` is 0, this is the first snapshot of a new database. Source:
-            // `DataTree.deserializeZxidDigest`.
+            // Two kinds of snapshot hold exactly the state at `zxid`, because no transactions are applied while they
+            // are written. One is the first snapshot of a new database, whose `zxid` is 0. The other is a new leader's
+            // snapshot, which is named after the first zxid of the new epoch and so has a digest older than `zxid`.
+            // Source: `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
         }
@@ -411,7 +413,8 @@ mod tests {
         restore(&store, Settings::default(), 0).unwrap().0.replayed()
     }
 
-    /// Zxids cannot reveal that an epoch's last transactions are missing, because an epoch may end at any zxid.
+    /// Only the digests can reveal that an epoch's last transactions are missing. The zxids show no gap, because an
+    /// epoch may end at any zxid.
     #[test]
     fn transactions_that_are_missing_at_the_end_of_an_epoch_are_noticed() {
         const LAST: Zxid = Zxid(0x1_0000_0003);
@@ -425,9 +428,9 @@ mod tests {
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
-    /// A snapshot without a digest may include effects of transactions newer than its own zxid, so early digest
-    /// mismatches prove nothing. Those transactions are all in the log, though. After the whole log is replayed, the
-    /// tree must match the last transaction's digest.
+    /// If the snapshot has no digest, recovery ignores mismatches early in the log, because the snapshot may already
+    /// include effects of later transactions. By the end of the log, all those transactions have been replayed, so the
+    /// tree must match the last digest.
     #[test]
     fn after_a_snapshot_without_a_digest_the_last_one_in_the_log_counts() {
         assert_eq!(replayed_without(Zxid::ZERO, |_| None), Replayed::default());
@@ -472,7 +475,8 @@ mod tests {
         assert_eq!(restored.digest(), tree.digest());
     }
 
-    /// A Java follower may apply committed transactions before they reach its own disk.
+    /// A Java follower's snapshot can contain transactions that its log lacks, because the follower may apply committed
+    /// transactions before it writes them to disk.
     #[test]
     fn a_snapshot_may_be_ahead_of_the_log() {
         let replayed = replayed_without(Zxid::ZERO, |_| Some((Zxid(0x2_0000_0009), 1)));

@@ -252,7 +252,8 @@ pub(crate) fn request(user: &str, nonce: String) -> (Vec<u8>, Request) {
 pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result<(Vec<u8>, Expected), SaslError> {
     let message = text(token)?;
     let mut attributes = message.split(',');
-    // This fails with a Java server, which ignores the client's SCRAM token and replies with a DIGEST-MD5 challenge.
+    // The `r=` nonce is missing if the peer is a Java server, which ignores the client's SCRAM token and replies with a
+    // DIGEST-MD5 challenge.
     let nonce = attributes
         .next()
         .and_then(|nonce| nonce.strip_prefix("r="))

@@ -54,8 +54,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Takes the configuration produced by the last reconfiguration. Returns `None` if it has already been taken. The
-    /// configuration's version is the zxid of the reconfig transaction.
+    /// Returns the new configuration from the last accepted reconfig request. Each configuration is returned only once.
+    /// Its version is the zxid of the reconfig transaction.
     pub fn take_reconfig(&mut self) -> Option<Arc<QuorumConfig>> {
         self.duty.leading()?.reconfig.take()
     }
@@ -135,9 +135,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // The new configuration's version is this transaction's zxid, and it must be higher than the current version.
-    // Versions that an ensemble assigns always satisfy this, because they come from earlier transactions or epochs. So
-    // this error means that the configuration files contain a bogus version, for example after a manual edit.
+    // The new configuration uses this transaction's zxid as its version, so the zxid must exceed the current version.
+    // Normally it does, because the current version is an earlier zxid. If it does not, the configuration files contain
+    // a bogus version, for example after a manual edit.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

@@ -272,8 +272,9 @@ impl<C: Connection> Node<C> {
     /// transaction, because the learner waits for one with this session and xid.
     ///
     /// Even operations that clients should never send produce a transaction, because Java learners forward three of
-    /// them: `createSession`, `check` and `deleteContainer`. Only releases before 3.8.5 and 3.9.3 forward `check`.
-    /// `deleteContainer` is internal to the leader, and a Java leader executes it without checking ACLs.
+    /// them: `createSession`, `deleteContainer` and, before releases 3.8.5 and 3.9.3, `check`. A forwarded
+    /// `deleteContainer` is refused with an error transaction, because only the leader may issue that operation. (A
+    /// Java leader executes it without checking ACLs.)
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -309,9 +310,9 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // A leader or standalone server reports a pending write as abandoned later, when the write is applied. A
-            // learner cannot do that, because it does not recognize the transaction after the client disconnects. A
-            // learner therefore adds its pending writes to `abandoned` now.
+            // On a learner, count pending writes as abandoned now: once the client is gone, the learner can no longer
+            // match their transactions to this connection. A leader or standalone server counts each write later, when
+            // it is applied.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -339,8 +340,9 @@ impl Deciding {
     }
 
     /// Creates the transaction for a request. Returns an error code if the request is refused without a transaction.
-    /// For a multi request, the `Ok` value says which operations are create2. The reply must include the new znode's
-    /// metadata for those operations, but the transaction usually records them as plain creates.
+    ///
+    /// For a multi, returns the positions of its create2 operations, whose results must include a `Stat`. The caller
+    /// cannot get these positions from the transaction, which usually records a create2 as a plain create.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -403,9 +405,9 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether `session` may be treated as a local session, so that its writes are accepted. If this server
-    /// created the session, it checks that the session is local and still alive. If another server created the session,
-    /// that server is trusted to have checked it.
+    /// Returns whether to accept writes from `session` on the assumption that it is a local session. A session created
+    /// by this server must be one of its live local sessions. For a session created elsewhere, this server relies on
+    /// the other server to have made that check.
     ///
     /// Returns `false` for a global session that ended recently. A learner that is not yet aware that the session has
     /// ended may still forward writes for it, and those must be refused. (Java ZooKeeper carries out such writes.)

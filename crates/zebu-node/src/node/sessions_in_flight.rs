@@ -11,8 +11,8 @@ use super::commit::InFlight;
 /// transaction is examined only once.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
-    /// The zxid of each session's latest indexed transaction, which may have been applied by now. Transactions with a
-    /// zxid greater than `until` have not been indexed yet.
+    /// Maps each session to the zxid of its latest transaction, considering only zxids up to `until`. An entry may
+    /// refer to a transaction that has since been applied.
     last: BTreeMap<SessionId, Zxid>,
     until: Zxid,
 }

@@ -160,9 +160,9 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
     }
 }
 
-/// A new Java leader gives its clients a zxid that only marks the start of its epoch and belongs to no transaction. If
-/// that leader is replaced before the epoch has any transactions, later leaders never see this zxid. Clients that have
-/// seen the zxid must still be able to connect.
+/// A client must be able to connect if its last seen zxid merely marks the start of an epoch that has begun. A new Java
+/// leader gives its clients such a zxid, although no transaction has it. If that leader is replaced before its first
+/// transaction, those clients appear to be ahead of the next leader's log.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -285,7 +285,8 @@ fn a_learner_wakes_up_only_for_ticks() {
     }
 }
 
-/// In the transaction log, Java leaders record the `SessionMoved` error as the result of the multi's first operation.
+/// A learner must recognize `SessionMoved` inside a multi transaction, because Java leaders log this error as the
+/// result of the multi's first operation.
 #[test]
 fn a_client_whose_multi_fails_because_its_session_moved_is_disconnected() {
     let mut members = Members::new(1, |_| {});
@@ -420,8 +421,8 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     assert_eq!(replies(&members.learners[1].got(&new)), [(1, node_exists)]);
 }
 
-/// The leader sends three messages at once, and they arrive together: a commit, the answer to a sync, and the commit of
-/// the same client's next write.
+/// A client sends a sync and then a write. The replies must keep that order, even if the learner receives three
+/// messages from the leader at once: an earlier commit, the answer to the sync, and the commit of the write.
 #[test]
 fn a_sync_is_answered_before_later_requests_of_its_client() {
     let mut members = Members::new(1, |_| {});
@@ -585,9 +586,9 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
     assert!(members.leader.replica.tree().node("/late").is_none());
 }
 
-/// A tree received from a leader may already include some effects of transactions that the learner has yet to apply.
-/// The learner therefore ignores digests until it starts serving clients. Ignoring them until one matches would hide a
-/// missing transaction, because in that case no digest ever matches.
+/// Once a learner serves clients, it must count every digest mismatch. Before that, it may ignore mismatches, because
+/// the tree it received from the leader can already include effects of later transactions. The learner must not wait
+/// for a first matching digest before it starts counting: if a transaction is missing, no digest ever matches.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {

@@ -251,10 +251,10 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// The top byte of a session id normally holds the server id. As in Java ZooKeeper, a standalone server always uses 1
-/// instead, even if it has a `myid` file. If a server id such as 128 were used unchanged, the session id would be
-/// negative. With 3.5.3 TTL emulation, a negative `ephemeralOwner` means a TTL, so the session's ephemeral znodes would
-/// be mistaken for TTL znodes.
+/// As in Java ZooKeeper, a standalone server's session ids always have 1 as their top byte, even if the server has a
+/// `myid` file. Using the server id unchanged would be unsafe, because an id such as 128 would make the session ids
+/// negative. With 3.5.3 TTL emulation, a negative `ephemeralOwner` means a TTL, so ephemeral znodes would be mistaken
+/// for TTL znodes.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {
@@ -278,7 +278,8 @@ fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     }
 }
 
-/// Without `extendedTypesEnabled`, a TTL node's owner field looks like the id of a nonexistent session.
+/// At startup, a server deletes ephemeral nodes whose session no longer exists. It must keep TTL nodes, although
+/// without `extendedTypesEnabled` their `ephemeralOwner` also looks like the id of a nonexistent session.
 #[test]
 fn only_real_ephemeral_nodes_are_deleted_when_a_server_starts_without_their_session() {
     let mut bench = Bench::new();

@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the pages that the hash table has discarded. Then reserves capacity in this buffer, so that the table can
-    /// remove another `removals` records without allocating memory.
+    /// Frees the discarded pages held in this buffer. Also reserves room for the pages that the table may discard while
+    /// removing the next `removals` records, so that those removals need not allocate.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -206,8 +206,8 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // Each move to the next page uses up one of the `count` slots. Otherwise, a single call could scan any
-            // number of empty pages.
+            // Count the move to the next page as one examined slot. Otherwise, `count` would not limit how many empty
+            // pages a single call scans.
             left = left.saturating_sub(1);
         }
         None

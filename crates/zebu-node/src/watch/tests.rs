@@ -199,7 +199,8 @@ fn fired_watches_are_counted_by_kind() {
     assert_eq!(*table.fired(), WatchesFired::default());
 }
 
-/// The client receives one event, but Java ZooKeeper counts both watches.
+/// A client with both a data watch and a child watch on a deleted node receives only one event. As in Java ZooKeeper,
+/// the statistics still count both watches as fired.
 #[test]
 fn data_watch_and_child_watch_of_a_deleted_node_both_count_as_fired() {
     let mut table = WatchTable::new(7);

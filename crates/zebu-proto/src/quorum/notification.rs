@@ -151,8 +151,8 @@ impl<'a> ElectionMessage<&'a [u8]> {
         let leader = Sid(reader.long("leader")?);
         let zxid = Zxid(reader.long("zxid")?);
         let round = reader.long("electionEpoch")?;
-        // Use a signed shift to extract the epoch. Non-voting servers send `i64::MIN` as the zxid, and their epoch must
-        // remain negative.
+        // The oldest format has no epoch field, so default to the epoch in the zxid. The shift is signed because
+        // non-voting servers send `i64::MIN` as the zxid, and their epoch must remain negative.
         let mut peer_epoch = zxid.0 >> 32;
         let mut version = 0;
         let (mut config, mut change) = (None, None);

@@ -325,12 +325,13 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
     Ok(elements)
 }
 
-/// Reads the optional list of paths in a closeSession transaction. An optional digest comes next, so if exactly 12
-/// bytes remain, they could be either a digest or a list containing one four-byte path. The first integer distinguishes
-/// the two: a digest starts with its version, 2, and such a list starts with its length, 1. A two-path list also starts
-/// with 2, but takes at least 14 bytes unless a path is empty.
+/// Reads the optional list of paths in a closeSession transaction.
 ///
-/// To rule out that ambiguity, a list containing an empty path is refused. No ephemeral node can have such a path.
+/// The list is followed by an optional 12-byte digest, so if exactly 12 bytes remain, they could be either one. They
+/// are read as a digest if they start with the digest version, which is 2.
+///
+/// A list of two paths also starts with 2, but it fits in 12 bytes only if both paths are empty. To rule out that case,
+/// a list containing an empty path is refused. No ephemeral node can have such a path.
 fn decode_closed_paths(reader: &mut Reader<'_>) -> Result<Option<Vec<String>>, DecodeError> {
     let rest = reader.rest();
     let digest_only = rest.len() == TxnDigest::BYTES && rest.first_chunk() == Some(&TxnDigest::VERSION.to_be_bytes());

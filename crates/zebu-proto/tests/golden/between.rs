@@ -256,8 +256,8 @@ fn the_initial_election_message_contains_the_senders_addresses() {
         let plain = initial("start/voters", 3, 1);
         assert_eq!((plain.version, plain.addresses.len()), (ConnectionVersion::V1, 1));
         assert_eq!(plain.addresses[0].host, "127.0.0.1");
-        // Server 2 has two addresses, and `multiAddress.enabled` is set. Accept either form of the host, because Java
-        // ZooKeeper 3.8.0 resolves host names before it sends them.
+        // Server 2 has two addresses, and `multiAddress.enabled` is set. Accept both `localhost` and `127.0.0.1`,
+        // because Java ZooKeeper 3.8.0 resolves host names before it sends them.
         let several = initial("groups/start", 2, 1);
         assert_eq!(several.version, ConnectionVersion::V2);
         let hosts: Vec<_> = several

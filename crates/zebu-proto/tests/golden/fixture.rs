@@ -107,7 +107,8 @@ pub(crate) fn each_release(setup: Setup, check: impl Fn(&Run)) {
 pub(crate) fn each_release_between(check: impl Fn(&[Between])) {
     for text in texts!("between") {
         let mut messages: Vec<Between> = lines(text).map(between).collect();
-        // On both ports, the first message of a connection comes from the server that opened it.
+        // Determine which server opened each connection. On both the election port and the quorum port, that server
+        // sends the first message.
         let mut openers = BTreeMap::new();
         for message in &mut messages {
             message.opener = *openers.entry(message.connection).or_insert(message.sender);

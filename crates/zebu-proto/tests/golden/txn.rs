@@ -21,8 +21,8 @@ fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
         time: WallMillis(run.time(zxid)),
         op: txn.op(),
     };
-    // Error transactions have no digest. All other digests depend on when the recording was made, so take the expected
-    // digest from the end of the record.
+    // Copy the expected digest from the end of the recorded bytes, because its value depends on when the recording was
+    // made. Error transactions have no digest.
     let digest = (!matches!(txn, Txn::Error { .. })).then(|| TxnDigest {
         version: TxnDigest::VERSION,
         tree: u64::from_be_bytes(*bytes.last_chunk().unwrap()),

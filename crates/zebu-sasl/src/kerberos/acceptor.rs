@@ -223,8 +223,8 @@ struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number for the server's messages. It starts at the client's sequence number, which is always a valid
-    /// choice. Without mutual authentication, the protocol allows no other starting value.
+    /// Sequence number for the server's messages. It starts at the client's sequence number. The protocol requires this
+    /// starting value without mutual authentication, and allows it with mutual authentication.
     sequence: u32,
     /// The server's proof of identity, if the client requires one.
     reply: Option<Vec<u8>>,

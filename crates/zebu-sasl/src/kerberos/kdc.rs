@@ -15,7 +15,7 @@ const PORT: u16 = 88;
 /// Larger requests are tried over TCP first.
 const MAX_DATAGRAM: usize = 1400;
 
-/// Maximum size of a reply. Even replies that list a user's groups stay below this limit.
+/// Maximum size of a KDC's reply. This is enough even for large tickets that list all of a user's groups.
 const MAX_REPLY: u32 = 4 << 20;
 
 /// Timeout for a UDP reply. A KDC normally answers within milliseconds. MIT's library uses the same timeout before

@@ -120,7 +120,7 @@ impl AdminPort {
         Ok(Self { service, address, tls })
     }
 
-    /// Gives the admin port access to the server. Called when the server's data has been loaded.
+    /// Makes the server's state available to the admin request handlers. Called once the server has loaded its data.
     pub(crate) fn serve(&self, shared: &Arc<Shared>, console: &Arc<Console>) {
         let _ = shared.stats.admin.plain.set(self.service.plain.clone());
         shared.certificates.lock().extend(self.tls.clone());

@@ -18,7 +18,8 @@ pub enum ChangeError {
     /// The request is invalid: the client receives `BadArguments`.
     #[error("{0}")]
     Wrong(String),
-    /// The request is invalid in a way that Java ZooKeeper does not check for. The client receives `MarshallingError`.
+    /// The request is invalid in a way that Java ZooKeeper does not anticipate, such as a non-numeric server id. The
+    /// client receives `MarshallingError` instead of `BadArguments`.
     #[error("{0}")]
     Unexpected(String),
 }

@@ -72,8 +72,8 @@ fn reconfigs(s: &mut Script<'_>) {
     let three = config(s.run, 0x1_0000_0008);
     assert!(three.ends_with("\nversion=100000008"), "{three}");
     let (member, _) = three.split_once('\n').unwrap();
-    // The request's `server.N` line for the joining server, including its role, is identical to the line in the
-    // configuration that the server returns.
+    // Build the expected request from the joining server's `server.N` line in the resulting configuration. The recorded
+    // client sent exactly that line, including the role.
     s.request("reconfig/join", 7, &incremental(Some(member), None, -1));
     let data = Body::Data(Some(three.as_bytes()), config_stat(s.run, 0x1_0000_0008, 194));
     s.reply("reconfig/join", 7, 0x1_0000_0008, &data);
@@ -165,7 +165,7 @@ fn read_only(s: &mut Script<'_>) {
     s.connect_request("connect/read-only", &request);
     let is_answer = |frame: &&super::Frame| frame.name == "connect/read-only" && frame.direction == Direction::Reply;
     let answer = s.frames.iter().copied().find(is_answer).unwrap();
-    // The session is created by server 3 after the restart.
+    // The restarted server created this session, so the session id starts with that server's id, 3.
     let mut reader = Reader::new(&answer.payload[8..]);
     let session = SessionId(reader.long("sessionId").unwrap());
     assert_eq!(session.0 >> 56, 3);

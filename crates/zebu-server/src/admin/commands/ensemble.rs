@@ -9,8 +9,8 @@ use super::super::json::{Fields, Json};
 use super::fields;
 use crate::shared::{ServerRole, Shared};
 
-/// Returns the server id that admin commands show as the leader. On the leader, this is its own id. On any other
-/// server, it is the id of the server that supplies the transactions. For an observer, that may be a follower.
+/// Returns the server id that admin commands show as the leader. The leader returns its own id. A learner returns the
+/// id of the server from which it receives transactions, so an observer may return a follower's id.
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),
