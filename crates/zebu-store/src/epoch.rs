@@ -136,10 +136,10 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Use a single directory sync for both `currentEpoch` and `zebu.expected-log`, because clients are waiting for
-        // the new leader. After a power failure, only one of the two updates may survive. No data is lost either way,
-        // because the leader's transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and
-        // raises an outdated `currentEpoch` to the last transaction's epoch.
+        // Clients are waiting for the new leader, so save time by updating `currentEpoch` and `zebu.expected-log` with
+        // a single directory sync. A power failure may then undo either update, but loses no data, because the leader's
+        // transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and raises an outdated
+        // `currentEpoch` to the last transaction's epoch.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;

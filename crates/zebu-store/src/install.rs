@@ -47,18 +47,19 @@ impl Shared {
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Prepares `currentEpoch` for installing a snapshot from a later epoch, `epoch`. The epoch file and the data
-    /// cannot be replaced in one atomic step, yet a restart after a crash must find the right epoch, whether the old
-    /// data or the new snapshot survives.
+    /// Prepares `currentEpoch` for installing a snapshot from a later epoch, `epoch`.
     ///
-    /// Without `currentEpoch`, zebu and Java ZooKeeper use the epoch of the last transaction. So if the file merely
-    /// repeats that epoch, this method removes the file. Otherwise the file must stay, and this method writes the
-    /// snapshot's epoch to `currentEpoch.tmp` for Java ZooKeeper.
+    /// The epoch file and the data cannot be replaced in one atomic step. After a crash, the server must still start
+    /// with the right epoch, whether it finds the old data or the new snapshot.
     ///
-    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server reads that file
-    /// only if its data is from a later epoch than `currentEpoch`. So the stale file matters only after a second crash,
-    /// while a Java server is receiving another leader's history. Java ZooKeeper's own temporary files carry the same
-    /// risk.
+    /// If `currentEpoch` matches the epoch of the old data, this method removes the file. Both zebu and Java ZooKeeper
+    /// then take the epoch from the last transaction that they find. Otherwise, this method keeps the file and writes
+    /// the snapshot's epoch to `currentEpoch.tmp`. A Java server falls back on `currentEpoch.tmp` if its data is from a
+    /// later epoch than `currentEpoch`.
+    ///
+    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server would read the
+    /// stale file only after crashing again, while receiving another leader's history. Java ZooKeeper's own temporary
+    /// files carry the same risk.
     fn leave_epoch_open(&self, epoch: Epoch) -> Result<(), StoreError> {
         let log = layout::list_logs(&*self.disk, &self.log_dir)?
             .pop()

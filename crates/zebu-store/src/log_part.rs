@@ -113,8 +113,8 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Scan the file from its beginning, to find the last transaction at or before `after`. A gap in this earlier
-        // part of the file also causes the range to be rejected.
+        // Scan the file from its beginning, to find the last transaction at or before `after`. As a side effect, this
+        // method returns `None` even for a gap that precedes the requested range.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {
@@ -142,9 +142,10 @@ impl Store {
         }))
     }
 
-    /// Like [`Store::log_part_reader`], but for a learner whose history is known to match this log. The reader returns
-    /// the zxid range `(after, until]`. The range is not checked in advance, so the reader may stop early. The log need
-    /// not contain the learner's last transaction: it may begin with the next one.
+    /// Like [`Store::log_part_reader`], but for a learner whose history is known to match this log.
+    ///
+    /// The reader returns the zxid range `(after, until]`. The range is not checked in advance, so the reader may stop
+    /// early. The learner's last transaction, `after`, need not be in the log if the log begins right after it.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.

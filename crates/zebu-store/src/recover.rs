@@ -117,8 +117,10 @@ pub struct Recovered {
     pub trustworthy: bool,
 }
 
-/// An incomplete write that was removed from the end or the middle of a log file. Any acknowledged transactions in the
-/// removed bytes appear again later in the log, so none are lost.
+/// An incomplete write that was removed from the end or the middle of a log file.
+///
+/// No acknowledged transaction is lost. The removed bytes were either never acknowledged, or written again later in the
+/// log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     /// Path of the log file. The file was deleted if it had no complete record.
@@ -259,7 +261,7 @@ impl Store {
     fn check_new_database(&self, unfinished: &[Lost]) -> Result<(), StoreError> {
         let current = match self.read_epoch(EpochFile::Current) {
             Ok(current) => current,
-            // A standalone server tolerates an invalid `currentEpoch`.
+            // Treat an invalid `currentEpoch` as missing, because it must not keep a standalone server from starting.
             Err(StoreError::NotANumber { .. }) => None,
             Err(error) => return Err(error),
         };
@@ -418,8 +420,8 @@ impl Store {
         };
         match find_end() {
             Ok(Some(end)) => self.repair_end(file, end),
-            // The log was replayed successfully, so any damage in this file must be in records older than the snapshot.
-            // Such damage must not prevent startup.
+            // Ignore damage in this file. The log after the snapshot was replayed successfully, so the damage can only
+            // be in older records, which are not needed for startup.
             Ok(None) | Err(StoreError::Log(_)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -619,9 +621,10 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // Remove a snapshot from `lost` once the replay reaches the snapshot's zxid, because the log has then supplied
-        // the same data. Some zxids, such as the start of an epoch, have no record. These count as reached when the
-        // replay moves past them, provided that the log file's header proves that no transaction is missing.
+        // `lost` lists the snapshots that failed to load. Remove each one when the replay reaches its zxid, because the
+        // log has then supplied the same data. A snapshot's zxid may have no log record, for example at the start of an
+        // epoch. Remove such a snapshot when the replay passes its zxid, if the log file's header proves that no
+        // transaction is missing.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

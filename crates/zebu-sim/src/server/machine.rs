@@ -484,9 +484,9 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // A learner that is catching up saves the epoch of the transactions it is logging, so `currentEpoch` can be set
-        // to a value below `acceptedEpoch`. Occasionally schedule a power failure at that point, to test recovery from
-        // this unusual on-disk state.
+        // Occasionally schedule a power failure when the epoch being saved is lower than `acceptedEpoch`, to test
+        // recovery from that unusual state. The state arises while a learner catches up, because the learner saves each
+        // older epoch as `currentEpoch` before it logs that epoch's transactions.
         if epoch < self.accepted {
             self.interrupt();
         }

@@ -303,8 +303,8 @@ impl World {
         let most = self.plan.request_ms_max;
         let pause = self.random.between(most / 16, most).max(1);
         self.at(pause, Event::Request);
-        // Servers write snapshots even when they are not serving clients. While a server is looking for a leader, its
-        // tree may contain transactions that will never be committed.
+        // Occasionally make a random server write a snapshot, even if it is not serving clients. This tests snapshots
+        // taken during an election, which may contain transactions that will never be committed.
         if self.random.once_in(40) {
             let index = usize::try_from(self.random.below(self.servers.len() as u64)).unwrap_or(0);
             let server = &self.servers[index];

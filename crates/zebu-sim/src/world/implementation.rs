@@ -48,8 +48,8 @@ pub(super) struct Private {
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // The new tree supersedes any half-saved tree in `interrupted`, so zebu discards the half-saved one. A Java
-        // server does not know that the half-saved tree exists, and leaves it in place.
+        // When running as zebu, discard any half-saved tree, because the new tree supersedes it. When running as Java,
+        // keep the half-saved tree, because a Java server would not know that it exists.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
@@ -170,7 +170,7 @@ impl World {
         };
         let note = Path::new(java::DIR).join(EXPECTED_LOG);
         let noted = String::from_utf8(server.disk.contents(&note).unwrap_or_default()).unwrap_or_default();
-        // A server can start without its newest log file if there is a later snapshot.
+        // The server needs its newest log file at startup only if every snapshot predates that file.
         let is_needed = java::files(&server.disk, "snapshot").pop() < Some((first, PathBuf::new()));
         // Delete the log file only if the server will notice the loss at startup. The server relies on a marker file
         // that names the newest log file. The marker is out of date if Java wrote the log file, or if zebu crashed
@@ -266,8 +266,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // Leave out `zebu.refilling`, because the caller hides every returned file from the simulated Java server. That
-    // server actually runs zebu's protocol code, which needs this marker file to recover lost data from the leader.
+    // Leave out `zebu.refilling`, so that it is not hidden from the simulated Java server. That server runs zebu's
+    // protocol code, which needs this marker file while it fetches lost data from the leader.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

@@ -136,9 +136,9 @@ impl World {
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // Activating an old configuration is a violation unless that configuration has taken effect before. A
-            // repeat is harmless: a deposed leader may activate a configuration after its successor has already done
-            // so.
+            // This configuration is not newer than the current one, so it must have taken effect before. Activating it
+            // again is harmless, and happens when a deposed leader completes a change that its successor has already
+            // completed.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {

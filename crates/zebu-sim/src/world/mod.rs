@@ -218,8 +218,8 @@ pub(crate) struct World {
     is_healed: bool,
     /// Whether clients are still sending requests.
     has_clients: bool,
-    /// Whether to imitate a quirk of Java leaders, which learners must cope with. When such a leader orders a log
-    /// truncation, it may give the first zxid of an epoch as the target, even if the learner's log lacks that zxid.
+    /// Whether leaders imitate a quirk of Java ZooKeeper: they may order a learner to truncate its log to the start of
+    /// an epoch (zxid counter 0). Learners must cope with this, although no transaction has that zxid.
     cuts_at_epoch_starts: bool,
     /// Whether followers acknowledge each transaction individually during synchronization, before they acknowledge
     /// `NEWLEADER`. Some Java releases do this.
@@ -369,8 +369,9 @@ impl World {
             let sid = self.servers[index].sid;
             let expected = self.checker.state();
             let Kept { committed, next } = self.servers[index].kept.borrow().clone();
-            // The server must not keep a pending configuration that never took effect. Check only versions newer than
-            // the committed one, because a power failure can prevent an obsolete file from being removed.
+            // Check that the server has discarded any proposed configuration that never took effect. Ignore a proposal
+            // that is not newer than the committed configuration: it is obsolete, and a power failure may have
+            // prevented its removal.
             let lost = next.map(|next| next.version).filter(|next| *next > committed.version);
             if let Some(lost) = lost.filter(|lost| !self.configs.contains(lost)) {
                 return Err(self.violation(format!("server {sid} counts on list {lost}, which was lost (I10)")));
@@ -490,7 +491,8 @@ impl World {
             let server = &self.servers[server];
             let held_until = server.paused_until.max(server.busy_until);
             if held_until > self.now {
-                // Keep the event's serial number, because messages on the same connection must stay in order.
+                // The server is paused or busy, so postpone the event. Reuse the event's serial number, so that
+                // messages on the same connection stay in order.
                 self.queue.insert(held_until, serial, event);
                 return Ok(());
             }

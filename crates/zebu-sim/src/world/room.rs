@@ -75,7 +75,7 @@ impl World {
             }
         }
         let begun = self.now;
-        // Lower the client request rate during this check, because it may take ten minutes.
+        // Waiting for the new leader may take ten virtual minutes, so send fewer client requests in the meantime.
         let request_ms_max = std::mem::replace(&mut self.plan.request_ms_max, 2000);
         self.run_until(WAY_MS_MAX, Self::has_leader_with_room)
             .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;

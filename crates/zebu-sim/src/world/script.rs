@@ -244,8 +244,8 @@ impl Ensemble {
         self.world.blocked.clear();
     }
 
-    /// Imitates a quirk of Java leaders. A leader may order a learner to truncate its log back to the first zxid of an
-    /// epoch, even if the learner's log does not contain that zxid.
+    /// Makes leaders imitate a quirk of Java ZooKeeper: they may order a learner to truncate its log to the start of an
+    /// epoch (zxid counter 0), although no transaction has that zxid.
     pub fn cut_at_epoch_starts(&mut self) {
         self.world.cuts_at_epoch_starts = true;
         let faults = self.world.faults();

@@ -110,8 +110,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // Never lower `busy_until`: events are already waiting for that time, and new ones would overtake them. The
-        // server may still be busy here, because a simulated operator calls it directly instead of waiting.
+        // `busy_until` may already be in the future, because a simulated operator's calls do not wait for the server to
+        // become idle. Never lower it, or new events would overtake those that were postponed until that time.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps.drain(..) {

@@ -15,9 +15,9 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// Used by `Bug::RegisteredLate`: just after a leader starts to synchronize a learner, it briefly fails to forward
-    /// new transactions. Holds `(step, deadline)`. `step` is the simulator step (`World::acts`) that started the
-    /// synchronization. Transactions sent in later steps are dropped until `deadline`.
+    /// State for `Bug::RegisteredLate`, which makes a leader briefly drop new transactions for a learner that has just
+    /// started to synchronize. Holds the simulator step (`World::acts`) in which synchronization started, and a
+    /// deadline. Transactions sent after that step and before the deadline are dropped.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -48,8 +48,8 @@ impl World {
         };
         let epoch = link.wrong.peer_last.epoch();
         match kind {
-            // Imitate a Java leader, which sometimes orders a learner to truncate its log back to the first zxid of an
-            // epoch.
+            // Imitate a Java leader, which sometimes orders a learner to truncate its log to the start of an epoch
+            // (zxid counter 0).
             Some(PacketType::Trunc) if cuts_at_epoch_starts && zxid.epoch() < epoch => {
                 let zxid = Zxid::epoch_start(epoch);
                 *packet = Packet(LeaderMessage::<Bytes>::Trunc { zxid }.to_vec());

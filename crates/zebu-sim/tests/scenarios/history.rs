@@ -145,8 +145,9 @@ fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
 }
 
 /// A leader logs the first transaction of its epoch, but no other server receives it. The leader then restarts as a
-/// Java server, and must discard that transaction. Its log has no earlier transaction to truncate back to. In one case,
-/// nothing had been committed yet. In the other case, the committed transactions are only in a snapshot.
+/// Java server, and must discard that transaction even though its log has no earlier one to truncate back to. The test
+/// covers two reasons for such a log: nothing was committed before, or the committed transactions are only in a
+/// snapshot.
 #[test]
 fn a_java_server_never_keeps_transactions_that_only_it_logged() {
     for has_snapshot in [false, true] {
@@ -279,8 +280,8 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
             assert_eq!(ensemble.leader()?, leader);
             write(&mut ensemble, leader, 5)?;
             ensemble.run_for(100)?;
-            // Try many delays, so that in at least one run the new server has chosen its leader but not yet connected
-            // to it.
+            // The goal is to wipe the leader's disk after `newcomer` has chosen it as leader, but before `newcomer` has
+            // connected to it. The loop tries many delays to hit that window.
             ensemble.start(newcomer)?;
             ensemble.run_for(ms)?;
             ensemble.wipe(leader);
@@ -370,9 +371,9 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.unblock();
             (0..3).try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);
-            // The old leader votes for the new leader. The link between them is then blocked after a delay that depends
-            // on the seed. In some runs, the old leader has accepted the new epoch by then, but has not received the
-            // new history.
+            // Let the new leader win the election with the old leader's vote, then block its messages to the old
+            // leader. The delay varies with the seed, so that in some runs the old leader has accepted the new epoch
+            // but has not received the new history.
             until_elected(&mut ensemble, new)?;
             ensemble.run_for(20 + seed % 10 * 5)?;
             ensemble.block(new, old);

@@ -26,8 +26,8 @@ enum Failing {
     Keeper(u64),
 }
 
-/// Requests a membership change, and injects the failure that `failing` describes. `Failing::Keeper` strikes while the
-/// configuration is being saved. The other failures occur `ms` milliseconds after the request.
+/// Requests a membership change, and injects the failure that `failing` describes `ms` milliseconds later. The
+/// exception is `Failing::Keeper`, a power failure that occurs while a server is saving the new configuration.
 fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, changing())?;
     ensemble.run_for(1500)?;
@@ -236,9 +236,9 @@ fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     });
 }
 
-/// Server 0 has an empty disk and is about to join. The first server that it reaches is observer 3, whose outdated
-/// configuration lists server 0 as the only voter. Both servers now lack the address of any current voter. They must
-/// fetch the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
+/// A joining server with an empty disk (server 0) gets an outdated configuration from an observer (server 3). That
+/// configuration lists the joining server as the only voter, so neither server knows a current voter's address. Both
+/// must fetch the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
 #[test]
 fn a_joiner_that_receives_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {

@@ -70,7 +70,7 @@ fn a_diff_never_spans_a_gap_in_the_log() {
         let first = ensemble.leader()?;
         write(&mut ensemble, first, 3)?;
         ensemble.run_for(100)?;
-        // The last server has the highest id, so it becomes leader if no other server has a longer history.
+        // Server `last` has the highest id, so it wins an election unless another server has a longer history.
         let (last, behind) = (4, if first == 0 { 1 } else { 0 });
         ensemble.crash(last, false);
         ensemble.crash(behind, false);

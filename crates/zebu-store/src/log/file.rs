@@ -75,10 +75,9 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // Read `zebu.newest-log` to find out which log file zebu created last. This matters because a power failure can
-        // leave unwritten sectors between records, and the reader tolerates such gaps only in files that zebu wrote.
-        // The trailer that zebu writes after each batch normally identifies those files, but it may have been lost in
-        // the same power failure.
+        // A power failure can leave unwritten sectors between records. The reader tolerates such gaps only in files
+        // that zebu wrote, and normally recognizes those files by the trailer after the last batch. Since the power
+        // failure may have destroyed the trailer too, also read `zebu.newest-log`, which names zebu's last log file.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,

@@ -111,12 +111,11 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Re-enables recovery's check for a missing log file after an epoch change. Recovery runs that check only if the
-    /// epoch stored in `zebu.expected-log` matches `acceptedEpoch`, because a new leader may order a truncation that
-    /// deletes the log file. This method updates the stored epoch.
+    /// Writes the current `acceptedEpoch` to `zebu.expected-log`, so that recovery can again detect a missing log file.
     ///
-    /// Call this once the server has synchronized with its leader. From then on, neither zebu nor a Java server
-    /// truncates the log in this epoch. The caller must sync the directory.
+    /// Recovery ignores `zebu.expected-log` once the server accepts another epoch, because the new leader may order a
+    /// truncation that deletes the log file. Call this method after the server has synchronized with that leader. From
+    /// then on, neither zebu nor a Java server truncates the log in this epoch. The caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {

@@ -5,10 +5,10 @@ use zebu_proto::Zxid;
 /// Tracks when the log must roll over to a new file. The log rolls over after each snapshot, so that old files can be
 /// deleted.
 ///
-/// On a slow disk, the log can lag behind a snapshot. The rollover must then wait until the log has caught up. For
-/// example, after a snapshot at zxid 100, the new file must not start before zxid 101. Recovery tolerates a missing log
-/// file if the snapshot contains that file's first transaction. So if the file started at zxid 99, its loss would go
-/// unnoticed.
+/// On a slow disk, the log can lag behind a snapshot, and the rollover must wait until the log has caught up. The
+/// reason is that recovery tolerates a missing log file if the snapshot contains that file's first transaction. For
+/// example, with a snapshot at zxid 100, recovery would notice the loss of a file that starts at 101, but not of one
+/// that starts at 99.
 #[derive(Debug, Default)]
 pub struct LogRolls {
     /// Pending rollovers. Each entry is the last zxid of a snapshot, and the new log file must start after that zxid.

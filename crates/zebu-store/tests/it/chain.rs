@@ -97,9 +97,9 @@ fn an_unfinished_snapshot_is_an_error_if_the_log_continues_after_it() {
     };
     let error = unfinished(&[2 * EPOCH + 1, 2 * EPOCH + 2]).unwrap_err();
     assert!(matches!(error, StoreError::SnapshotLost { .. }), "{error}");
-    // In the next two cases, the incomplete snapshot does not prove data loss. In the first, the log ends before the
-    // snapshot's zxid, so the missing transactions may never have reached the disk. In the second, the log contains the
-    // snapshot's zxid.
+    // Recovery succeeds in the next two cases, despite the incomplete snapshot. If the log ends before the snapshot's
+    // zxid, the missing transactions may never have reached the disk. If the log contains that zxid, nothing is
+    // missing.
     assert_eq!(unfinished(&[]).unwrap(), Zxid(3));
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }

@@ -425,7 +425,7 @@ fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
 /// removed until the snapshot that replaces it is durable.
 #[test]
 fn failed_installation_and_two_failed_recoveries_lose_no_history() {
-    /// More than the number of disk operations in any recovery of this test.
+    /// An upper bound on the number of disk operations that one recovery performs in this test.
     const RECOVERY_OPERATIONS: u64 = 10;
     let apart = StoreOptions {
         log_dir: "/logs".into(),

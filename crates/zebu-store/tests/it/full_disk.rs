@@ -52,7 +52,8 @@ fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
             Err(error) => panic!("{error}"),
         }
     }
-    // The disk can fill up at three points: while the backup file is being created, written or synced.
+    // Recovery saves a copy of the bytes that it removes from the log. It must succeed without the copy if the disk
+    // fills up at any of three steps: creating, writing or syncing the copy.
     assert_eq!(starts_without_copy, 3);
 }
 

@@ -98,9 +98,9 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // The learner saves each epoch before it logs that epoch's transactions. After a crash, `currentEpoch`
-            // normally equals the epoch of the last transaction. It may be ahead if the crash came between those two
-            // steps. It must never reach 7, the new leader's epoch.
+            // After a crash, `currentEpoch` normally equals the last transaction's epoch. It may be higher, because the
+            // learner saves each epoch before it logs that epoch's transactions. But it must never reach the new
+            // leader's epoch, 7.
             is_valid: |state| {
                 let epoch = state.last.epoch();
                 let has_begun = epoch == state.current;

@@ -30,7 +30,7 @@ fn a_part_spans_files_and_epochs() {
     let wanted = vec![5, 6, 7, 8, 9, EPOCH + 1];
     assert_eq!(part(&bench, 4, EPOCH + 1, u64::MAX), Some((4, wanted)));
     assert_eq!(part(&bench, 9, 9, u64::MAX), Some((9, vec![])));
-    // Transaction 12 does not exist. The last transaction before it is 9.
+    // The requested starting point, zxid 12, is not in the log. The reader falls back on the preceding zxid, 9.
     let wanted = vec![EPOCH + 1, EPOCH + 2];
     assert_eq!(part(&bench, 12, EPOCH + 2, u64::MAX), Some((9, wanted)));
 }
@@ -70,8 +70,8 @@ fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     }
 }
 
-/// The server received a leader's tree taken at the start of an epoch, so its log lacks the end of the previous epoch.
-/// Zebu then appended to the log.
+/// A server caught up from a leader's snapshot at the start of an epoch, so its log lacks the end of the previous
+/// epoch. Zebu then logged more transactions. The store must not return a range that spans this gap.
 #[test]
 fn a_log_that_continues_after_the_tree_of_a_leader_is_not_joined_to_an_older_one() {
     for is_purged in [false, true] {

@@ -44,7 +44,8 @@ fn apart(log_dir: &str) -> StoreOptions {
     }
 }
 
-/// The log disk is not mounted, so recovery must detect the missing log without relying on that disk.
+/// Recovery must notice that the log is missing even if the whole log directory is empty, as when its disk is not
+/// mounted.
 #[test]
 fn a_server_does_not_start_without_the_disk_of_its_log() {
     let disk = SimDisk::new(1);

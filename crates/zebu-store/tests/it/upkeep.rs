@@ -251,7 +251,7 @@ fn truncation_keeps_transactions_that_only_a_later_snapshot_has() {
         let error = store.truncate_log(Zxid(15)).unwrap_err();
         assert!(matches!(error, StoreError::TruncateImpossible { .. }), "{error}");
         assert_eq!((names_of(&store), recover(&store).unwrap().1.last_zxid), before);
-        // Transaction 10 is in the log, so truncating to it loses nothing.
+        // Truncating to zxid 10 succeeds, because the log holds all transactions up to that point.
         assert_eq!(store.truncate_log(Zxid(10)).unwrap(), Zxid(10));
     }
 }

@@ -400,8 +400,8 @@ struct Life<'a, 'b> {
 struct State {
     czxid: Option<i64>,
     version: i32,
-    /// The latest data version that a reply has confirmed. Later versions come from `setData` requests that got no
-    /// reply, so the order of those requests is unknown.
+    /// The latest data version that a reply has confirmed. Any later versions come from `setData` requests that got no
+    /// reply, and the checker does not know in which order those were executed.
     answered: i32,
     mzxid: Option<i64>,
     value: Option<String>,
@@ -559,8 +559,8 @@ impl Life<'_, '_> {
     fn be_of(&mut self, event: &Event, czxid: i64, version: i32) {
         let other = self.state.as_ref().is_some_and(|state| match state.czxid {
             Some(known) => known != czxid,
-            // The known node's czxid is not available for comparison. The reply must still describe a different node at
-            // the same path if it shows a lower version, or a creation later than the known node's last change.
+            // The czxid of the node being tracked is unknown. Conclude that the node was deleted and recreated if the
+            // reply shows a lower version, or a creation later than the tracked node's last change.
             None => version < state.version || state.mzxid.is_some_and(|mzxid| mzxid < czxid),
         });
         if other {
@@ -631,10 +631,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. This requires
-    /// an unanswered delete and an unanswered create. If both exist, marks them as used and returns `true`. The
-    /// recreated node's version must be less than `below`. Versions start at 0, so this fails unless `below` is
-    /// positive.
+    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. If there is
+    /// an unanswered delete and an unanswered create, marks both as used and returns `true`. `below` is an exclusive
+    /// upper bound on the recreated node's version, so the result is `false` unless `below` is positive.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()

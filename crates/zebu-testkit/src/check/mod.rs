@@ -119,8 +119,8 @@ struct History<'a> {
     /// Zxids of writes that got no reply but are known to have been executed, keyed by the write's index in the
     /// history.
     resolved: BTreeMap<usize, i64>,
-    /// The node's Stat after each write that got no reply, but whose data was later read. The key is the write's index
-    /// in the history and its position within a multi.
+    /// The Stats produced by writes that got no reply, taken from later reads that returned the written data. Keyed by
+    /// the write's index in the history and its position within a multi.
     resolved_stats: BTreeMap<(usize, usize), Stat>,
     /// Zxid at which each session was closed, keyed by session id.
     closed: BTreeMap<i64, i64>,

@@ -41,8 +41,8 @@ pub(super) fn check(history: &mut History<'_>) {
     let lasting = Lasting::new(history);
     let mut sets: BTreeMap<&str, Count> = BTreeMap::new();
     let mut creates: BTreeMap<&str, Count> = BTreeMap::new();
-    // The loop walks backwards through the history. For each connection, this map holds the zxid of the earliest
-    // executed write found so far.
+    // For each connection, the zxid of the next executed write after the current record. The loop walks backwards
+    // through the history, so it has already seen that write.
     let mut next: BTreeMap<(u32, u32), i64> = BTreeMap::new();
     for (index, record) in records.iter().enumerate().rev() {
         let connection = (record.client, record.connection);
