@@ -75,7 +75,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs a group of steps concurrently. For the progress display, they are numbered from `before + 1`, out of `total`.
+/// Runs a group of steps concurrently. `before` counts the earlier steps and `total` all steps, for progress output.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -99,8 +99,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Splits the selected steps into groups. The steps within a group run concurrently. A background build may overlap
-/// only with the group that directly follows it in the full step list, because later steps may need its output.
+/// Splits the selected steps into groups whose steps run concurrently. A background build joins the next group only if
+/// no step between them was skipped, because steps further down the list may need the build's output.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;

@@ -27,7 +27,7 @@ pub struct Step {
     pub run: fn(&Context) -> Result<Tally>,
 }
 
-/// Whether a step can run in parallel with other steps. Each variant holds the reason that `cargo xtask steps` prints.
+/// Whether a step can run in parallel with others. The string explains why, and is shown by `cargo xtask steps`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Machine {
     /// The step runs alone, because it keeps all cores busy or its result depends on timing.

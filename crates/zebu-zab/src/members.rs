@@ -61,7 +61,7 @@ impl Members {
         self.last_seen.is_some()
     }
 
-    /// Records the last proposed configuration in this server's log, replacing any other uncommitted configuration.
+    /// Remembers `config` as the last proposed configuration, replacing any earlier proposal.
     pub fn see(&mut self, config: Arc<QuorumConfig>) {
         self.last_seen = Some(config).filter(|config| config.version > self.committed.version);
     }
@@ -156,10 +156,10 @@ impl Members {
     /// Returns whether this server should adopt a committed configuration that another server has reported. `version`
     /// is the reported version, and `own` is the version stored in this server's tree.
     ///
-    /// `version` must be newer than this server's committed configuration. It must also be at least `own`, unless `own`
-    /// may still be uncommitted. The second rule matters when a removed server restarts with an unversioned
-    /// configuration. That server could otherwise re-form the old ensemble with servers that never learned of its
-    /// removal.
+    /// `version` must be newer than this server's committed configuration. That check alone is not enough: if a removed
+    /// server restarts with an unversioned configuration, even an obsolete version looks newer. The server could then
+    /// re-form the old ensemble with servers that never learned of its removal. So `version` must also be at least
+    /// `own`, unless `own` may still be uncommitted.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -215,8 +215,8 @@ impl Members {
         })
     }
 
-    /// Returns whether `survivor` is the only voter left in a two-voter configuration, and so counts as a quorum by
-    /// itself. Checks both the committed configuration and the proposed one; a match in either is enough.
+    /// Returns whether `survivor` is the only one left of two voters, in either the committed or the proposed
+    /// configuration.
     pub(crate) fn has_survivor(&self, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
         self.configs().any(|config| is_survivor(config, survivor, &is_gone))
     }

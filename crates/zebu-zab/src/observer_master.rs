@@ -24,8 +24,8 @@ enum Stage {
     Connected,
     /// The follower has sent the epoch.
     Informed,
-    /// The observer has transactions from this epoch that this follower has not yet seen committed. Synchronization
-    /// starts once the follower has received those commits.
+    /// The observer is ahead: it has transactions from this epoch whose commits have not reached this follower yet.
+    /// Synchronization starts once those commits arrive.
     Ahead {
         last_zxid: Zxid,
     },
@@ -201,8 +201,8 @@ impl ObserverMaster {
                 let is_observer = matches!(message, LearnerMessage::ObserverInfo { .. });
                 self.introduce(id, is_observer, *accepted_epoch, info.sid, now, out);
             }
-            // Accept the observer even if it had already accepted this epoch: observers do not vote, and the epoch is
-            // established.
+            // Synchronize the observer even if it had accepted this epoch before connecting. An earlier acceptance
+            // matters only when counting a quorum for a new epoch, and this epoch is already established.
             (LearnerMessage::AckEpoch { last_zxid, .. }, Stage::Informed) => {
                 self.synchronize(id, *last_zxid, follower, now, out);
             }
@@ -277,8 +277,8 @@ impl ObserverMaster {
         }
         let catch_up = observer.catch_up.insert(CatchUp::new(id, last_zxid));
         let mut sent = Vec::new();
-        // The observer already has the whole history: its last zxid is the start of this epoch, and nothing has been
-        // committed since.
+        // If the observer's last zxid marks the start of this epoch and nothing has been committed since, the observer
+        // already has the whole history.
         let next = if last_zxid == start && last < start {
             catch_up.begin_complete(follower.committed(), &mut sent)
         } else {

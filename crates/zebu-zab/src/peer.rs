@@ -350,9 +350,8 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // A server that may have lost data can vote again once it has stored the leader's whole history. Saving the
-        // epoch is not enough. The history may include transactions from the new epoch, and those are logged only after
-        // the epoch is saved.
+        // A server that may have lost data can vote again once it has stored the leader's whole history. That may not
+        // be the case yet, because any transactions from the new epoch are logged only after the epoch is saved.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
@@ -373,8 +372,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change from the log, forget that change now. The removal is
-        // detected by the change's zxid lying beyond the end of the log, so appending new transactions would hide it.
+        // If the truncation removed a configuration change, forget the change before anything is appended. The only
+        // sign of the removal is that the log ends before the change's zxid, and new transactions would hide that.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -552,10 +551,9 @@ impl Peer {
         for output in outputs {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // Ignore the leader's configuration for now, because it is older than a change that this server has
-                // seen. That change may stay in the log until the leader's snapshot is installed, so it must not be
-                // forgotten if the server crashes before then. The learner emits `ConfigProposed` again after the
-                // installation.
+                // While a snapshot is being installed, do not let an older configuration from the leader replace this
+                // server's last proposed one. A crash now could leave that proposal in the log, so the server must
+                // still remember it. The learner emits `ConfigProposed` again after the installation.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),

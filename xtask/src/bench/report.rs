@@ -211,8 +211,8 @@ fn median_interval(values: &[f64]) -> Option<[f64; 2]> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
     let count = sorted.len();
-    // `at_most` is the probability that at most `rank` values are below the true median. `log_exactly` is the base-2
-    // logarithm of the probability that exactly `rank` values are.
+    // Let K be the number of values below the true median. Then `at_most` is P(K <= rank), and `log_exactly` is log2 of
+    // P(K = rank).
     let (mut log_exactly, mut at_most) = (-(count as f64), 0.0);
     let outer_ranks = (0..count).take_while(|rank| {
         at_most += log_exactly.exp2();

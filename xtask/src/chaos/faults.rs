@@ -404,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts servers that exited because of a full disk. Such a server may exit late, after the disk has been freed
-    /// and the other stopped servers have been restarted. Returns whether any server was restarted.
+    /// Restarts servers that exited because of a full disk, and returns whether there were any. This is a separate step
+    /// because such a server may not exit until after the other stopped servers have been restarted.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

@@ -99,8 +99,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Builds a snapshot and returns how many spurious digest mismatches Java would report for it. The tree contains
-    /// transactions 1 to `txns`, but the digest covers only 1 to `digest`. The file is named after the zxid `name`.
+    /// Returns how many spurious digest mismatches Java would report for a test snapshot. The arguments are zxids:
+    /// `name` is in the file name, `txns` is the last one in the tree, and `digest` is the last one in the digest.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

@@ -38,7 +38,7 @@ pub(super) struct Knowledge {
     /// Sequences of proposals that were never committed but may still be in the tested server's log. Each entry is a
     /// pair: how many committed transactions precede the sequence, and the zxids in the sequence.
     tails: Vec<(usize, Vec<i64>)>,
-    /// For each epoch that had a leader, the last transaction before that epoch began.
+    /// Maps each epoch that had a leader to the zxid of the last transaction before that epoch.
     begins: BTreeMap<u32, i64>,
     pub(super) promise: Promise,
 }
@@ -189,8 +189,8 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // Infer the leader's previous accepted epoch. The new epoch is the highest accepted epoch plus 1, and the
-            // simulated follower reported 0, so the highest must have been the leader's own.
+            // The leader does not report which epoch it had accepted before, so infer it. A new epoch is one more than
+            // the highest accepted epoch, which must be the leader's because the simulated follower reported 0.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -293,8 +293,8 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Copies the uncommitted proposals from `before`, an earlier copy of this record. They may still be in the
-    /// server's log, because the server may have crashed before truncating them.
+    /// Adds back the uncommitted proposals that were known in the earlier state `before`. If the server crashed before
+    /// truncating its log, those proposals are still there.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }

@@ -67,8 +67,8 @@ impl History {
         BUILT_IN.len() + 1 + self.txns.len()
     }
 
-    /// Returns the number of transactions up to `zxid`, or `None` if `zxid` is neither a committed transaction nor the
-    /// start of a new epoch. A zxid with counter 0 starts an epoch and is not a transaction.
+    /// Returns the number of transactions up to and including `zxid`. Returns `None` unless `zxid` belongs to a
+    /// committed transaction or marks the start of a new epoch (its counter is 0).
     pub(super) fn position(&self, zxid: i64) -> Option<usize> {
         let position = self.txns.partition_point(|txn| txn.zxid <= zxid);
         let last = position.checked_sub(1).map_or(0, |index| self.txns[index].zxid);

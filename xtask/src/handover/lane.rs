@@ -56,8 +56,8 @@ pub(super) struct JavaAlone {
 impl JavaAlone {
     /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// Normally, it is enough that some Java release fails in the same way. A refusal to start, however, is ignored
-    /// only if every Java release fails and at least one of those failures is not a refusal.
+    /// A refusal to start is ignored if all Java releases fail and at least one of them starts but then misbehaves. Any
+    /// other failure is ignored if some Java release fails in the same way.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -209,7 +209,7 @@ impl<'a> Lane<'a> {
         alone
     }
 
-    /// Reports a failure. Returns `false` if the same kind of failure was already reported for the same `order`.
+    /// Reports a failure. Returns `false` if it is a duplicate: the same kind, with the same sequence of servers.
     fn report(
         &self,
         case: &Case<'_>,
@@ -331,8 +331,8 @@ impl<'a> Lane<'a> {
         let losses: &[Loss] = if product == Product::Zebu {
             &[Loss::Nothing, Loss::Unsynced, Loss::UnsyncedBytes, Loss::UnsyncedNames]
         } else {
-            // Java ZooKeeper does not sync folders, so a power failure may destroy acknowledged data. For Java,
-            // simulate only killed processes.
+            // For Java ZooKeeper, simulate process kills but not power failures. Java does not fsync folders, so it can
+            // lose acknowledged data when the power fails.
             &[Loss::Nothing]
         };
         let end = Image::read(&home.data())?;

@@ -112,16 +112,16 @@ struct Plan {
 enum Then {
     /// Try every sequence of this many implementations, running them one after another on the same data directory.
     Every(usize),
-    /// Pick a random pair. After a Java crash, start zebu and then any implementation. After a zebu crash, start a Java
-    /// release and then zebu.
+    /// Start two servers in turn. If Java crashed, start zebu and then a random implementation. If zebu crashed, start
+    /// a random Java release and then zebu.
     Random,
     /// These servers, in this order.
     These(Vec<Product>),
 }
 
 impl Then {
-    /// Returns the sequences of implementations to start after a crash of `crashed`, such as zebu followed by Java 3.9.
-    /// After a Java crash, every generated sequence includes zebu.
+    /// Returns the sequences of servers to try after a crash, such as zebu followed by Java 3.9. If the server that
+    /// crashed was Java, every generated sequence includes zebu.
     fn orders(&self, crashed: Product, random: &mut Random) -> Vec<Vec<Product>> {
         match self {
             Self::These(products) => vec![products.clone()],

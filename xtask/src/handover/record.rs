@@ -102,8 +102,8 @@ pub(super) fn crashes(
         }
     };
     for call in trace::calls(output)? {
-        // Simulate a crash just before `call`. Every packet earlier in the trace has been sent by then, so the data
-        // that those packets acknowledged must survive.
+        // Simulate a crash just before `call`. Any data that the server acknowledged earlier in the trace must survive
+        // this crash.
         let touched = player.touches(&call)?;
         if let Some(what) = &touched {
             number += 1;
@@ -305,16 +305,16 @@ impl Player<'_> {
         match packet.kind {
             wire::ACKEPOCH => {
                 promise.accepted = epoch;
-                // After `ACKEPOCH`, the leader may order the member to discard uncommitted transactions. So the member
-                // is now allowed to lose those in a crash, but it must still keep the committed ones.
+                // From now on, only committed transactions must survive a crash, because after `ACKEPOCH` the leader
+                // may order the member to discard the uncommitted ones.
                 promise.last = self.before.common;
             }
             wire::ACK if packet.zxid & 0xffff_ffff == 0 => {
                 promise.current = epoch;
                 promise.last = promise.last.max(begin);
             }
-            // The server sends these packets when it is the leader. Followers rely on the epochs in them, so the server
-            // must remember those epochs after a crash.
+            // As leader, the server announces its epoch with `LEADERINFO` and confirms it with `UPTODATE`. Followers
+            // rely on both packets, so the server must remember the epoch after a crash.
             wire::LEADERINFO => promise.accepted = epoch,
             wire::UPTODATE => promise.current = epoch,
             wire::ACK => promise.last = promise.last.max(packet.zxid),

@@ -146,8 +146,8 @@ impl Shared {
                 let mut vote = self.vote.lock().unwrap_or_else(PoisonError::into_inner);
                 vote.get_or_insert(Vote { epoch, zxid });
             }
-            // During an election, a simulated voter echoes the vote it received. Once there is a leader, the zxid and
-            // epoch in a vote do not matter, but both simulated voters must name the same leader.
+            // A simulated voter that is looking for a leader echoes the vote it received. Otherwise it names server 1
+            // as the leader, and sends 0 for the zxid and epoch, which no longer matter after an election.
             let answer = if state == LOOKING {
                 [leader, zxid, round, epoch]
             } else {

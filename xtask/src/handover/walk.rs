@@ -64,8 +64,8 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // A Java server failed on files that zebu was not the last to modify, so zebu is not to blame. Try the next
-            // server on the same files.
+            // Ignore this failure: the server is Java, and its files were not last written by zebu. Try the next server
+            // on the same files.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)

@@ -401,8 +401,8 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that may be incomplete. Any killed server may leave its newest log incomplete. Java may do so
-        // even on SIGTERM, and may also leave partial snapshots. Zebu's partial snapshots have a temporary name.
+        // Ignore files that may be incomplete: the newest log if the server was killed, and Java's newest log and
+        // snapshots even after SIGTERM. Zebu's snapshots are complete, because unfinished ones have a temporary name.
         let is_abrupt = hop.end != Stop || hop.product != Z;
         let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));

@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The baseline is how long writes were blocked during the first leader restart, when all servers were still Java.
-    // No other restart may block writes for more than the baseline plus 500 ms.
+    // No restart may block writes for over 500 ms longer than a leader restart does in a Java-only ensemble. The first
+    // leader restart provides that baseline, because no server had been migrated yet.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -253,16 +253,16 @@ impl Case {
     fn kill_all(&self, context: &Context, ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<Vec<String>> {
         let more = || progress.more(self.requests);
         let mut faults = Vec::new();
-        // A Java follower, like a Java leader, sends observers a snapshot of a tree that is still changing. This can
-        // cause temporary digest mismatches.
+        // If observers connect to followers, tolerate temporary digest mismatches. These occur because a Java follower,
+        // like a Java leader, sends its snapshot while the tree is still changing.
         let mut digests = Digests::new(self.masters);
         let mut leader = ensemble.wait_until_all_serve(SERVES_WITHIN)?;
         faults.extend(digests.settled(ensemble, leader));
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Do not kill the leader if this test erases the followers' data. Such a test is meant to send snapshots
-            // between zebu and Java, but a new leader would run the same implementation as the remaining follower.
+            // Keep the leader alive in tests that erase the followers' data. These tests send snapshots between zebu
+            // and Java, so the leader must remain the only server of its kind.
             if !self.wiped {
                 victims.push(leader);
             }

@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // Zero rounds of kills: the `migration` step already tests crashes with this mix of servers.
+        // Kill no servers in this case, because the `migration` step already tests crashes with the same mix.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),

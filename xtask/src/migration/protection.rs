@@ -148,7 +148,7 @@ fn write(dir: &Path, name: &str, text: &str) -> Result<String> {
     Ok(path.display().to_string())
 }
 
-/// Creates a CA and issues one certificate. Returns (that certificate and its private key, the CA's certificate).
+/// Creates a CA and returns two PEM strings: the members' certificate with its private key, and the CA's certificate.
 fn certificates() -> Result<(String, String)> {
     let authority = Authority::new("authority of the ensemble")?;
     Ok((authority.issue(&PKCS_ECDSA_P256_SHA256)?, authority.pem()))

@@ -58,8 +58,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let program = member.program();
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
-        // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
-        // With such a leader, send the request only to zebu members: unlike Java followers, they do not forward it.
+        // Do not send the malformed `create` to Java members if Java 3.9 leads: the leader would reuse a zxid and stop
+        // committing, even in a Java-only ensemble. Sending it to zebu members is safe, as they do not forward it.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;

@@ -106,8 +106,8 @@ impl Course<'_> {
         self.write(&[0, 1, 2])?;
         self.learn_after(Way::Trunc, &[], Self::lead_alone)?;
         self.lead_again()?;
-        // This time, the other members also commit transactions in a new epoch before the learner returns. Neither zebu
-        // nor Java leaders truncate across epochs, so the learner receives a snapshot.
+        // Leave the learner with an uncommitted transaction again, but commit writes in a new epoch before it rejoins.
+        // Expect a snapshot, because neither zebu nor Java leaders truncate across epochs.
         self.learn_after(Way::Snap, &[0, 1], Self::lead_alone)?;
         self.learn_after(Way::Diff, &[0, 1], |course| course.ensemble.member(LEARNER).kill())?;
         self.learn_after(Way::Snap, &[0, 1], |course| {

@@ -48,8 +48,8 @@ enum Tests {
     Out,
 }
 
-/// Adds the crate root `root` to `reached`, along with every file that it includes through `mod` items. The root's
-/// modules are in the same folder as the root, as with `mod.rs`.
+/// Adds a crate's root file to `reached`, along with every file that it includes through `mod` items. Top-level modules
+/// are looked up in the root file's own folder.
 fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     let folder = root.parent().unwrap().to_path_buf();
     follow(root, &folder, tests, reached);

@@ -286,8 +286,8 @@ fn an_observer_receives_the_missing_transactions() {
         follower.peer.learner_lost(OBSERVER, &mut Vec::new());
         assert_eq!(follower.observe(OBSERVER, last), expected, "{last}");
     }
-    // A voter that became an observer may have logged transactions that were never committed, so it receives a
-    // snapshot.
+    // An observer whose log ends with a transaction that was never committed receives a snapshot. This can happen if
+    // the observer used to be a voter.
     follower.peer.learner_lost(OBSERVER, &mut Vec::new());
     assert_eq!(
         follower.observe(OBSERVER, zxid(1, 7)),

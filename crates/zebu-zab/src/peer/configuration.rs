@@ -12,13 +12,14 @@ impl Peer {
         }
     }
 
-    /// Falls back to an earlier configuration change when the latest proposed change was lost from the log.
-    /// [`Members::has_unlogged`] detects this case. `config` is the newest configuration that is still in the
-    /// transaction history. Call this before [`Peer::settled`] or [`Peer::truncated`], which discard the lost change.
+    /// Makes `config`, the newest configuration still in the transaction history, the proposed configuration again.
+    ///
+    /// Call this when a later change has been lost from the log ([`Members::has_unlogged`]). Do so before calling
+    /// [`Peer::settled`] or [`Peer::truncated`], which discard the lost change.
     ///
     /// A server remembers only one proposed configuration at a time. Suppose that change A is logged, and change B then
-    /// replaces A as the proposed configuration but is lost from the log. Discarding B would leave the server unaware
-    /// of both. Yet A may have been committed, so the server must not lead without a quorum of A's voters.
+    /// replaces A as the proposed configuration but is lost from the log. Simply discarding B would leave the server
+    /// with neither. Yet A may have been committed, so the server must not lead without a quorum of A's voters.
     pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if config.version > self.config.members.committed().version {
             self.config_proposed(config, out);

@@ -239,9 +239,11 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// This server saved epoch 9, but that epoch's leader failed before a quorum had done so. The next leader therefore
-/// reports epoch 8 in its votes until a quorum has joined. This server must join despite the lower epoch, because the
-/// leader may be unable to reach a quorum otherwise.
+/// A server whose latest epoch has no transactions must join a leader that reports an earlier epoch, because the leader
+/// may need the server for a quorum.
+///
+/// Here the server saved epoch 9, but that epoch's leader failed before a quorum had saved it. The next leader is still
+/// in epoch 8, and reports that epoch in its votes until a quorum has joined.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     let own = OwnHistory {
@@ -256,12 +258,11 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// A server that avoids leadership, for example because its disk is nearly full, normally does not vote for itself.
-/// However, if a leader has rejected the server, the server must send that leader such a vote.
+/// A server that prefers not to lead (for example, because its disk is nearly full) normally sends empty votes. But if
+/// a leader has rejected the server, the vote sent to that leader must carry the server's epoch and last zxid.
 ///
 /// Here the leader of epoch 8 rejects server 1, the only server that has accepted epoch 9. The leader should step down
-/// to allow a new election, but must first be sure that server 1 has no data from a later epoch. Only server 1's vote
-/// for itself carries that information.
+/// to allow a new election, but first needs the vote as proof that server 1 has no data from a later epoch.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -295,10 +296,9 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// A server that has lost its data is untrusted: in elections, it claims to have no history. Saving the leader's epoch
-/// must not be enough to end this state. In this test, the leader sends a proposal from the new epoch during
-/// synchronization. The server logs the proposal after saving the epoch, and must stay untrusted until the proposal is
-/// durable.
+/// A server that has lost its data must claim an empty history in elections until it has stored the leader's whole
+/// history. Here that history includes a proposal from the new epoch, which is logged only after the epoch is saved.
+/// The server must therefore wait until the proposal is durable, not just the epoch.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {

@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Picks the largest log file to damage, excluding the oldest and the two newest. Servers are often killed just after
-/// starting, so a smaller file may hold very few transactions, and the newest file may hold none.
+/// Picks a log file to damage: the largest, not counting the oldest and the two newest. This avoids files with few or
+/// no transactions, which are common because servers are often killed just after starting.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());

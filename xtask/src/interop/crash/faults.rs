@@ -140,8 +140,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of snapshots fails",
         when: When::Serving,
-        // The snapshot folder also holds the file `zebu.expected-log`. A failure while saving that file counts as a
-        // transaction log error (exit code 11). A failure while saving a snapshot gives exit code 10.
+        // Two exit codes are possible: 10 if the fsync fails while a snapshot is being saved, or 11 (log error) if it
+        // fails while `zebu.expected-log` is being saved to the same folder.
         faults: "sync:/data/version-2$:4:once:EIO",
         file_bytes: 0,
         codes: &[10, 11],

@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Minimum number of acknowledged writes after the log record that a test damages. Losing these writes sets the
-/// server's zxid back, so the server must reject clients that have seen a higher zxid. The number must be large enough
-/// that the zxid does not catch up again as sessions are opened and closed after the restart.
+/// Minimum number of acknowledged writes after the log record that a test damages. A server that loses these writes
+/// falls behind its clients' last zxid and must reject them. If too few writes were lost, the zxids used to open and
+/// close sessions after the restart would close that gap.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -289,8 +289,8 @@ impl Life {
         Ok(())
     }
 
-    /// Damages the files of a killed server, and checks how the next server reacts. If that server refuses to start,
-    /// restores the files from a backup. Then checks the data and returns the server's message.
+    /// Kills the server, damages its files, and checks how it reacts on restart. If it refuses to start, the files are
+    /// restored from a backup. Finally, verifies the data and returns the server's message about the damage.
     pub(super) fn damage(&mut self, harm: fn(&Path) -> Result<String>, expected: Expected) -> Result<String> {
         self.load_until(End::Kill)?;
         let data = self.dir.path().join("data");

@@ -131,7 +131,7 @@ impl Load {
 
     /// Closes a session that was opened before this server started. Its ephemeral nodes must disappear.
     fn close_an_earlier_session(&mut self, address: SocketAddr) -> Result<()> {
-        // Return if no session from an earlier server is still open. The three newest sessions belong to this server.
+        // The three newest sessions were opened on the current server. If there are no others, close nothing.
         if self.kept.len() <= LONG_MS.len() {
             return Ok(());
         }

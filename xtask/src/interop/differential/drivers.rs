@@ -65,8 +65,8 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Driver>> {
     ])
 }
 
-/// Builds the Java client program for one version of the client library. So that the same source compiles against every
-/// version, the program looks up watcher types by name at run time: not every version has them all.
+/// Builds the Java client program for one version of the client library. Some versions lack certain watcher types, so
+/// the program looks them up by name at run time. This lets the same source compile against every version.
 fn java(context: &Context, source: &Path, built: &Path, version: JavaVersion) -> Result<Driver> {
     let name = format!("java-{}", version.number());
     let classes = built.join(&name);

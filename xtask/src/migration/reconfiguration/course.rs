@@ -46,7 +46,7 @@ const SESSION_MS: i32 = 10_000;
 const POLL: Duration = Duration::from_millis(20);
 /// Number of requests that clients must complete before the next membership change.
 const REQUESTS: u64 = 300;
-/// Eight clients. Six keep their sessions, and two open and close sessions repeatedly. The first two connect only to
+/// Eight clients: six keep their sessions, and two open and close sessions repeatedly. Two of the six connect only to
 /// servers in the current server list, and leave their sessions open at the end.
 const CLIENTS: [Habits; STEADY + 2] = [FOLLOWS, FOLLOWS, KEEPS, KEEPS, KEEPS, KEEPS, ENDS, ENDS];
 const STEADY: usize = 6;
