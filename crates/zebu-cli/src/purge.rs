@@ -170,8 +170,8 @@ impl Plan {
         };
         let written = modified(&oldest.path)?;
         let old_snapshots = snapshots.iter().rev().filter(|snapshot| snapshot.zxid < oldest.zxid);
-        // Keep the newest log file that starts before the snapshot was taken, because it may also contain transactions
-        // that are newer than the snapshot.
+        // Keep the last log file that starts at or before the oldest retained snapshot, because it may also contain
+        // transactions that are newer than that snapshot.
         let needed = logs.iter().rposition(|log| log.first <= oldest.zxid).unwrap_or(0);
         let old_logs = logs.iter().take(needed).map(|log| &log.path);
         let mut old = Vec::new();

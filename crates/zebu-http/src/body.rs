@@ -8,8 +8,10 @@ use hyper::body::Incoming;
 use tokio::time::Instant;
 
 /// Minimum average upload rate for a request body, in bytes per second. Without a minimum, a client could hold its
-/// connection forever by sending one byte at a time. The client's time budget starts at the timeout for one chunk, and
-/// grows by a second each time this many bytes arrive.
+/// connection forever by sending one byte at a time.
+///
+/// The time limit for the whole body is the timeout for one chunk, plus the time that the bytes received so far would
+/// take at this rate.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// A request body. It is read from the socket on demand, as the request handler consumes it.

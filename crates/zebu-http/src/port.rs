@@ -160,7 +160,7 @@ async fn pause(error: &io::Error) {
 
 impl Connections {
     fn add(&mut self, port: &Arc<Port>, socket: TcpStream, peer: SocketAddr) {
-        // An IPv6 socket reports 10.0.0.7 as ::ffff:10.0.0.7.
+        // Convert IPv4-mapped addresses to plain IPv4, because an IPv6 socket reports 10.0.0.7 as ::ffff:10.0.0.7.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             self.remove(ended);

@@ -32,8 +32,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // Some transactions existed only in memory, and reloading from disk has just discarded them. The data on
-            // disk may belong to an older epoch, so read the epoch from disk too.
+            // Reload the epoch too. The transactions that existed only in memory have just been discarded, and the
+            // remaining data may belong to an older epoch.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }

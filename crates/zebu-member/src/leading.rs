@@ -70,9 +70,9 @@ impl<O: Outside> Member<O> {
                 txn: Bytes::copy_from_slice(txn),
             })
             .collect();
-        // Handle pending `sync` requests before proposing new transactions. A client's `sync` must take effect before
-        // its later requests do. A `sync` does not have to wait for the new transactions, because no client has seen
-        // their results yet.
+        // Handle pending `sync` requests before proposing new transactions, because a client's `sync` must take effect
+        // before its later writes. It is safe for a `sync` to miss the new transactions, since no client has seen their
+        // results yet.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }

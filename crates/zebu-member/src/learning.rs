@@ -17,8 +17,8 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// The state of a follower or observer. `R` is the data needed to save a tree received from the leader. The program
-/// that embeds this crate chooses the type.
+/// The state of a follower or observer. `R` is `Outside::ReceivedTree`, the type that represents a tree received from
+/// the leader until that tree is saved.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
@@ -248,9 +248,9 @@ impl<O: Outside> Member<O> {
                 }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The leader is sending a full tree. The program that embeds this crate receives the tree and reports when
-            // the transfer is complete. Drop the old tree now to save memory; it is reloaded from disk if the
-            // connection breaks.
+            // The leader is sending a full tree, so drop the old tree now to save memory. If the connection breaks, the
+            // old tree is reloaded from disk. The download itself is left to the program that embeds this crate, which
+            // reports when it is complete.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
                 self.replace_tree(out, Tree::new(settings), false);
@@ -277,8 +277,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // This server has found a server to replicate from, so reset the search timer. Only observers use this
-                // timer, to decide when to fall back from the followers to the leader.
+                // Reset the timer that makes an observer fall back to the leader when no follower accepts it, because
+                // this server now has a server to replicate from.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);

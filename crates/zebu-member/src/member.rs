@@ -346,8 +346,8 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
         }
-        // A voter does not answer election notifications between the end of its role and the start of the next
-        // election. The answer would still report the old role, so other servers might vote for the old leader again.
+        // A voter that has stopped leading or following does not answer election notifications until it starts the next
+        // election. Its answer would report its old role, so other servers might vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }
@@ -524,8 +524,8 @@ impl<O: Outside> Member<O> {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
         if self.effects.is_empty() {
-            // The queue is empty, so swap the two buffers. That is faster than moving thousands of entries from one to
-            // the other.
+            // The queue is empty, so reuse the buffer of new actions as the queue. That is faster than moving thousands
+            // of actions into the queue.
             let effects = VecDeque::from(core::mem::take(&mut self.spare));
             self.spare = core::mem::replace(&mut self.effects, effects).into();
         } else {
@@ -537,9 +537,9 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether a `ConfigCommitted` action is still queued, meaning that a newly committed ensemble
-    /// configuration has not been saved yet. The file with the proposed configuration must stay on disk until then.
-    /// After a crash, that file would be the only sign that the log contains a configuration change.
+    /// Returns whether a newly committed ensemble configuration is still waiting to be saved (a `ConfigCommitted`
+    /// action is queued). Until it is saved, the file with the proposed configuration must stay on disk: after a crash,
+    /// that file would be the only sign that the log contains a configuration change.
     pub(crate) fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
@@ -638,8 +638,8 @@ impl<O: Outside> Member<O> {
     /// Shutdown waits until every received transaction is logged. That wait might never end if the learner kept
     /// receiving writes from other servers' clients.
     fn leave_leader(&mut self, now: Millis) {
-        // Keep listening to the leader if clients have been active since the last `Member::turn`. Requests arrive in
-        // batches, so more may be queued, and they may need a reply from the leader.
+        // Do not ignore the leader yet if clients have been active since the last `Member::turn`. More of their
+        // requests may still be queued, and those requests may need a reply from the leader.
         let hears_clients = core::mem::take(&mut self.hears_clients);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;

@@ -68,8 +68,8 @@ mod tests {
     fn an_acknowledgement_subsumes_only_that_of_the_preceding_proposal() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // Acknowledgements must not be merged in the next three cases. In the first, the earlier one is for the initial
-        // sync (counter 0). In the second, there is a gap between the zxids. In the third, the zxids are equal.
+        // Two acknowledgements must not be merged if the earlier one is for the initial sync (counter 0), if there is a
+        // gap between their zxids, or if their zxids are equal.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

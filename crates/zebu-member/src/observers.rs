@@ -76,12 +76,12 @@ impl<O: Outside> Member<O> {
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // The observer expects the leader to answer every request, so this server cannot simply drop one that
-                // it rejects. Forward a malformed multi in its place. Both zebu and Java leaders answer that with an
-                // error transaction.
+                // Reject the request if its session has moved to another server, or if clients are not allowed to send
+                // that kind of request. Java observers do not filter out such requests.
                 //
-                // A request is rejected if its session has moved to another server, or if clients are not allowed to
-                // send that kind of request. Java observers forward such requests anyway.
+                // A rejected request cannot simply be dropped, because the observer expects the leader to answer every
+                // request. Forward a malformed multi in its place: both zebu and Java leaders answer a malformed multi
+                // with an error transaction.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),

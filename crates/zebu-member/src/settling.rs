@@ -12,9 +12,9 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time, in milliseconds, between two leadership handovers caused by a nearly full disk. This applies after a
-/// successful handover, meaning that this server then followed another leader. After a failed handover, the longer
-/// `MAKE_WAY_INTERVAL_MS` applies.
+/// Minimum time, in milliseconds, before a server with a nearly full disk hands over its leadership again after a
+/// successful handover. A handover is successful if the server becomes a follower. After a failed handover, the server
+/// waits for the longer `MAKE_WAY_INTERVAL_MS`.
 const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
@@ -99,7 +99,7 @@ impl<O: Outside> Member<O> {
     /// Starts looking for a leader. `last` is the last transaction in this server's history.
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
-        // If this server's disk is nearly full, another server should lead.
+        // If this server's disk is nearly full, prefer any other candidate whose data is just as recent.
         self.peer.yield_leadership(!out.host().has_room());
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let read_only_at = out.host().mono().plus(grace_ms);

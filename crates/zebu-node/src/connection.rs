@@ -1,4 +1,4 @@
-//! The interface between the node and client connections.
+//! The interface between a `Node` and its client connections.
 
 use alloc::sync::Arc;
 
@@ -74,9 +74,11 @@ pub trait Outputs<C> {
     /// connection had closed. `bytes` is the size of the request, whose memory has now been freed.
     fn abandoned(&mut self, bytes: usize);
 
-    /// Reports that a reconnecting client still has writes in flight that it sent on earlier connections. Its reads
-    /// must wait for those writes. So until [`Outputs::caught_up`] is called, the caller must pass all requests on this
-    /// connection to the `Node`, including reads. Called right before [`Outputs::established`].
+    /// Reports that a reconnecting client still has writes in flight from its earlier connections. Called right before
+    /// [`Outputs::established`].
+    ///
+    /// The client's reads must wait for those writes. Until [`Outputs::caught_up`] is called, the server must therefore
+    /// pass this connection's reads to the `Node`, like all its other requests.
     fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }

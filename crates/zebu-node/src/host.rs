@@ -90,9 +90,10 @@ pub struct Progress {
     pub applied: Zxid,
     /// Number of transactions applied since startup.
     pub count: u64,
-    /// Whether a snapshot may be started now. The caller must not finish the snapshot until its last transaction is
-    /// durable in the local log. The tree can be ahead of that log, because a quorum of other servers may have logged a
-    /// transaction first.
+    /// Whether the host may start a snapshot now.
+    ///
+    /// The tree can be ahead of this server's log, because other servers can form a quorum and commit a transaction
+    /// first. The host must therefore not finish a snapshot until every transaction in it is durable in that log.
     pub may_snapshot: bool,
     /// How many times this server's tree was found to differ from the leader's, and details of the most recent
     /// mismatch.

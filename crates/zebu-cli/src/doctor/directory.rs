@@ -17,8 +17,8 @@ const AREA: &str = "data";
 /// Maximum number of file names listed in one finding.
 const NAMES_MAX: usize = 5;
 
-/// Snapshot count above which to warn if automatic purging is off. Having this many suggests that nothing else is
-/// deleting old snapshots either.
+/// Warn if there are more snapshots than this and automatic purging is off. So many snapshots suggest that no external
+/// job deletes the old ones either.
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.

@@ -100,8 +100,8 @@ impl Members<'_> {
             .map_or(0, |sid| sid.0);
         let configured = seen.iter().filter_map(|one| one.configured.as_ref().ok());
         let mut own = configured.filter(|configured| configured.sid == Some(own_id));
-        // All standalone servers have id 0. If several were queried, there is no way to tell which of them uses this
-        // configuration file.
+        // Skip the check unless exactly one server has the expected id. All standalone servers have id 0, so if several
+        // were queried, there is no way to tell which of them uses this configuration file.
         let (Some(own), None) = (own.next(), own.next()) else {
             return;
         };

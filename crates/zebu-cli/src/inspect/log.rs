@@ -171,8 +171,8 @@ mod tests {
     use super::super::testing::{inspected, log_with};
     use super::*;
 
-    /// The expected lines were recorded from ZooKeeper 3.9.5's zkTxnLogToolkit.sh, except for the one containing a line
-    /// break.
+    /// The expected lines were recorded from ZooKeeper 3.9.5's zkTxnLogToolkit.sh. The `create` line is an exception:
+    /// its node data contains control characters, which zebu escapes.
     #[test]
     fn transactions_are_printed_as_in_java_zookeeper() {
         let create = Txn::Create(CreateTxn {

@@ -125,7 +125,7 @@ impl Shell {
             Err(error) => {
                 report(&error, format);
                 let is_refused = matches!(&error, ShellError::Protection(error) if error.is_refused_login());
-                // zkCli has no dedicated exit code for invalid arguments.
+                // With `--zkcli`, treat invalid arguments like any other error: zkCli has no separate code for them.
                 ExitCode::from(match is_ready || is_refused || format == Format::ZkCli {
                     true => zk_cli::exit_code(&error, format),
                     false => exit_codes::INVALID_ARGUMENTS.0,

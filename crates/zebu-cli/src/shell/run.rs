@@ -327,8 +327,8 @@ impl Nodes<'_> {
             ttl_ms,
         } = create;
         let full = self.chroot.full(path);
-        // With a chroot, a sequential node created at `/` has only its sequence number as its name. Append a slash to
-        // the full server path, so that the server creates a child of the chroot node rather than a sibling.
+        // Under the chroot `/app`, `create -s /` must create `/app/0000000001`, not `/app0000000001`. The server simply
+        // appends the sequence number to the path, so add a trailing slash.
         let full = if path.as_str() == "/" && !self.chroot.is_root() && mode.is_sequential() {
             format!("{full}/")
         } else {

@@ -151,8 +151,7 @@ pub(crate) struct Monitored {
     pub(crate) synced_voters: Option<u64>,
     /// Number of synchronized observers that are connected directly to the leader.
     pub(crate) synced_observers: Option<u64>,
-    /// Number of transactions since startup after which this server's tree digest (checksum) differed from the
-    /// leader's.
+    /// How many times since startup this server's tree digest (checksum) has differed from the leader's.
     pub(crate) digest_mismatches: Option<u64>,
     /// Approximate size of the server's tree, in bytes.
     pub(crate) data_bytes: Option<u64>,

@@ -117,7 +117,7 @@ impl Ask {
         })
     }
 
-    /// Prepares for four-letter words and HTTP requests. These need no login, so they work even if Kerberos is down.
+    /// Prepares to send four-letter words and HTTP requests. They need no login, so they work even if Kerberos is down.
     pub(crate) fn without_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
         Ok(Self {
             protection: options.without_login()?,

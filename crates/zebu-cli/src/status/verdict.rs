@@ -239,7 +239,8 @@ impl Verdict {
         let sids: Vec<Option<Sid>> = (0..seen.len()).map(|index| member_of(list, seen, index)).collect();
         let unasked = || list.members.keys().filter(|sid| !sids.contains(&Some(**sid)));
         let missing = unasked().count();
-        // If the server list contains no client ports, other servers can be queried only if the user names them.
+        // Unqueried members are not a problem if the server list has no client port for any of them, because such
+        // members can be queried only if the user gives their addresses.
         let has_no_ports = unasked().all(|sid| client_of(list, *sid).is_none());
         let nameless = seen
             .iter()

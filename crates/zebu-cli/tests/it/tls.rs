@@ -183,8 +183,8 @@ fn words_show_the_clients_of_the_port_that_they_are_sent_to() {
         .read_line(&mut created)
         .unwrap();
     assert_eq!(created, "Created /a\n");
-    // The `cons` command lists all connections, but shows the last operation only for those with a session. `zebu word`
-    // opens no session, so its own connections do not affect this check.
+    // Returns the last operation (`lop`) that `cons` reports for the shell's connection. `cons` also lists the
+    // connection of `zebu word` itself, but without `lop`, because that connection has no session.
     let last_operation = |at: &str, options: &[&str]| {
         let output = zebu(&[&["word", "cons", at], options].concat(), &[]);
         let (_, rest) = stdout(&output).split_once(",lop=")?;
@@ -297,7 +297,7 @@ fn passwords_come_from_files_and_variables() {
         "was not issued by an authority in the trust store",
     );
 
-    // The password options also apply to a store that is named in the settings of a Java client.
+    // The password options must also work if the trust store's path comes from a Java client configuration file.
     let settings = authority.file("client.properties");
     fs::write(&settings, format!("zookeeper.ssl.trustStore.location={store}\n")).unwrap();
     fs::write(&password, "changeit\n").unwrap();

@@ -119,8 +119,8 @@ impl<C: Connection> Clients<C> {
             }
         }
         if self.keys.is_empty() {
-            // Free the memory held by the connection tables. After serving 100,000 clients, they take up several
-            // megabytes.
+            // The last client has disconnected, so free the connection tables. They take up several megabytes after a
+            // peak of 100,000 clients.
             (self.slots, self.free) = (Vec::new(), Vec::new());
         }
         let client = client?;

@@ -419,8 +419,8 @@ impl<C: Connection> Common<C> {
         };
         let ends = match record.txn {
             Txn::CloseSession { .. } => true,
-            // A closing session may have too many ephemeral nodes to delete in one transaction. Some of them are then
-            // removed by separate delete transactions before the session is closed.
+            // A delete can also be part of closing a session. If a session has too many ephemeral nodes for one
+            // closeSession transaction, some are deleted first in separate transactions with xid 0.
             Txn::Delete { .. } => requester.is_none() && record.header.cxid == Xid(0) && is_closing(),
             _ => false,
         };
@@ -461,7 +461,7 @@ impl<C: Connection> Common<C> {
         match queued.kind {
             PendingKind::Connect { session, read_only } => {
                 let conn = client.conn.clone();
-                // The session may have expired while its transaction was in flight.
+                // Check that the session is still open: it may have expired before its createSession was applied.
                 let handle = self.clients.sessions.handle(session);
                 match handle.filter(|handle| !handle.is_closing()) {
                     Some(handle) => outputs.established(&conn, handle, &response(handle, read_only.map(|_| false))),

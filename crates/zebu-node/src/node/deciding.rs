@@ -20,10 +20,10 @@ use crate::container::Sweep;
 use crate::read::Replica;
 use crate::session::Expired;
 
-/// Maximum number of sessions examined per call to [`Node::tick`] or [`Node::expire_local`].
+/// Maximum units of work spent on expiring sessions per call to [`Node::tick`] or [`Node::expire_local`]. Checking one
+/// session or deleting one ephemeral node costs one unit.
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Cost of closing one expired session, in units of `EXPIRY_BUDGET`. For comparison, it costs one unit to check a
-/// session for expiry or to delete an ephemeral node.
+/// Units of work deducted from `EXPIRY_BUDGET` for closing one expired session, not counting its ephemeral nodes.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -167,9 +167,10 @@ impl Deciding {
         common.clients.sessions.set_closing(session);
     }
 
-    /// Closes sessions that own ephemeral nodes but are missing from the session tracker. When `extendedTypesEnabled`
-    /// is off, TTL nodes also look like ephemeral nodes of a missing session. Those are recognized with
-    /// [`zebu_tree::Tree::hidden_ttl_ms`] and left alone.
+    /// Closes sessions that own ephemeral nodes but are missing from the session tracker.
+    ///
+    /// When `extendedTypesEnabled` is off, a TTL node looks like an ephemeral node whose session is missing. This
+    /// function recognizes TTL nodes with [`zebu_tree::Tree::hidden_ttl_ms`] and does not delete them.
     pub(super) fn close_orphans<C: Connection>(&mut self, common: &mut Common<C>, replica: &Replica, now: Now) {
         let tree = replica.tree();
         for session in tree.sessions_with_ephemerals() {

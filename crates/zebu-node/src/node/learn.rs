@@ -279,9 +279,10 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// Takes the data for the next client activity report to the leader, or returns `None` if no report is due. The
-    /// data is the time of the previous report, and the sessions of recently active clients that have disconnected.
-    /// Each session comes with its timeout.
+    /// Starts the next report that tells the leader which sessions are active. Returns `None` if no report is due.
+    ///
+    /// Otherwise returns the time of the previous report, and a (session, timeout) pair for each client that has been
+    /// active since then but is no longer connected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -322,7 +323,7 @@ impl<C: Connection> Node<C> {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);
-        // Add the session if it is still unknown here, because its createSession transaction may still be in flight.
+        // Renew the session, or add it if this server has not applied its createSession transaction yet.
         let sessions = &mut self.common.clients.sessions;
         let renewed = sessions.renew(session, timeout_ms, now.mono);
         let handle = renewed.unwrap_or_else(|| sessions.add(session, timeout_ms, now.mono));

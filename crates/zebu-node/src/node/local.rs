@@ -126,11 +126,11 @@ impl<C: Connection> Node<C> {
         if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
-        // A local session cannot own ephemeral nodes. If upgrades to global sessions are disabled, refuse the request
-        // without creating a transaction.
+        // The request creates an ephemeral node, which a local session cannot own. If the session may not be upgraded
+        // to a global one, refuse the request without creating a transaction.
         //
-        // Java ZooKeeper differs in two ways. It creates a transaction for this error. It also forwards a multi to the
-        // leader, where the operations fail as if the session had expired.
+        // Java ZooKeeper does create a transaction for this error. If the request is a multi, Java ZooKeeper forwards
+        // it to the leader, where its operations fail as if the session had expired.
         if !self.common.config.local_session_upgrading {
             return Some(PendingKind::Refused(ErrorCode::EphemeralOnLocalSession));
         }

@@ -222,9 +222,8 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // The snapshot was written while transactions were being applied, and the log ends too early to make the
-            // tree consistent. A standalone server cannot fetch the missing transactions from another server, so count
-            // this as a digest mismatch.
+            // The tree may be inconsistent: its snapshot was taken during writes, and the log lacks some of those
+            // writes. A standalone server cannot fetch them from another server, so record a digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -383,7 +382,7 @@ impl<C: Connection> Node<C> {
         self.common.history.applied
     }
 
-    /// Returns the number of transactions applied since the node was created.
+    /// Returns the number of transactions applied since this `Node` was created.
     #[must_use]
     pub const fn applied_count(&self) -> u64 {
         self.common.history.applied_count
@@ -447,11 +446,11 @@ impl<C: Connection> Node<C> {
         clients.has_ready(history.applied) || history.has_committed()
     }
 
-    /// Records that the node's thread was blocked for `ms` milliseconds while other threads kept serving clients. Slow
-    /// disk I/O is a typical cause. Without this call, the node would assume that the whole process had been paused,
-    /// and would postpone the expiry of every session.
+    /// Records that the thread running this `Node` was blocked for `ms` milliseconds, typically by slow disk I/O, while
+    /// other threads kept serving clients.
     ///
-    /// `ms` must not include any time before the last call to [`Node::expire`].
+    /// Without this call, the `Node` would assume that the whole process had been paused, and would postpone the expiry
+    /// of every session. `ms` must not include any time before the last call to [`Node::expire`].
     pub fn clients_were_served(&mut self, ms: u64) {
         self.common.clients.were_served(ms);
     }

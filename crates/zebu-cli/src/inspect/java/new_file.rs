@@ -63,8 +63,8 @@ impl Drop for NewFile {
     }
 }
 
-/// Syncs the directory that contains a file, so that the file's name survives a crash. Some file systems cannot sync
-/// directories, but the file's contents do not depend on this step.
+/// Syncs the directory that contains a file, so that the file's name survives a crash. Does nothing on file systems
+/// that cannot sync directories. That is acceptable, because the file's contents are synced separately.
 fn sync_directory_of(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     RealDisk.sync_dir(directory.unwrap_or(Path::new(".")))

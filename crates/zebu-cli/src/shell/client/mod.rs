@@ -36,8 +36,8 @@ use session::{Reply, Session};
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
 ///
-/// The connection stays open when a request times out. The client relies on pings to detect a dead or stuck server.
-/// Because the server replies in order, a stuck request also blocks the replies to pings.
+/// A request timeout does not close the connection; unanswered pings do. Pings detect a server that is stuck on a
+/// request as well as a dead one, because the server replies in order and so cannot answer later pings either.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
 /// the server.

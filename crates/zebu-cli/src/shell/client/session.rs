@@ -137,7 +137,7 @@ impl Ticket {
         match self.reply.recv_timeout(timeout) {
             Ok(result) => result,
             Err(std::sync::mpsc::RecvTimeoutError::Timeout) => Err(ClientError::Timeout(timeout)),
-            // The sender is dropped without a reply only if the session's thread has stopped.
+            // The reply channel closes without a reply only if the session's thread has stopped.
             Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => Err(ClientError::Closed),
         }
     }

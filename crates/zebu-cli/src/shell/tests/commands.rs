@@ -362,7 +362,7 @@ fn refused_credentials_are_an_error_and_the_session_continues() {
         shell.fails("addauth nosuch x"),
         "Authentication failed\nthe server may not support the scheme; digest takes user:password"
     );
-    // The server closes the connection, and the next command uses a new one.
+    // The failed `addauth` made the server close the connection. The session must survive on a new connection.
     assert_eq!(shell.ok("getEphemerals"), "[/mine]\n");
 }
 
