@@ -160,7 +160,8 @@ impl Health {
         }
         let word = self.question.word();
         let response = send(word).map_err(|error| format!("{server} does not answer: {error}"))?;
-        let unclear = || format!("{server} does not tell; it needs an admin port, or 4lw.commands.whitelist={word}");
+        let unclear =
+            || format!("{server} does not report its health; it needs an admin port, or 4lw.commands.whitelist={word}");
         self.question.by_word(&response).ok_or_else(unclear)
     }
 }

@@ -131,7 +131,7 @@ fn raise_descriptor_limit() {
     match rlimit::increase_nofile_limit(u64::MAX) {
         Ok(limit) => tracing::debug!(limit, "open files"),
         // Log the error and continue, because the server can still run with the current limit.
-        Err(error) => tracing::warn!("cannot raise the limit of open files: {error}"),
+        Err(error) => tracing::warn!("cannot raise the open file limit: {error}"),
     }
 }
 

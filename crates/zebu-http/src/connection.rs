@@ -151,7 +151,7 @@ fn too_late() -> Response {
     Response::text(
         StatusCode::SERVICE_UNAVAILABLE,
         "text/plain; charset=utf-8",
-        "The answer takes long. Keep the connection open in both directions until it arrives.\n",
+        "The response is not ready yet. Keep the connection open in both directions until it arrives.\n",
     )
     .with(header::CONNECTION, HeaderValue::from_static("close"))
 }

@@ -290,7 +290,7 @@ impl Directives {
     fn one(&self, name: &str) -> Result<Option<&[u8]>, SaslError> {
         let mut values = self.all(name);
         match (values.next(), values.next()) {
-            (_, Some(_)) => Err(SaslError::Invalid("a directive stands there twice")),
+            (_, Some(_)) => Err(SaslError::Invalid("a directive appears twice")),
             (value, None) => Ok(value),
         }
     }

@@ -219,7 +219,7 @@ fn signed_and_proof(offer: &Offer, token: &[u8]) -> Result<(String, Hash), SaslE
         .strip_prefix(&offer.expected)
         .is_some_and(|extensions| extensions.is_empty() || extensions.starts_with(','));
     if !is_expected {
-        return Err(SaslError::Invalid("another nonce or channel binding"));
+        return Err(SaslError::Invalid("a mismatched nonce or channel binding"));
     }
     let proof = hash(proof).ok_or(SaslError::Invalid("a proof of the wrong length"))?;
     Ok((format!("{},{rest}", offer.signed), proof))

@@ -146,8 +146,8 @@ pub enum StoreError {
     },
     /// Recovery read every file successfully, but the recovered state is incomplete. `RecoverySink::end` detects this.
     #[error(
-        "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other members \
-         are well, empty this directory and let the leader fill it",
+        "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other \
+         members are healthy, empty this directory and let the leader fill it",
         path.display()
     )]
     Unfinished {

@@ -37,7 +37,7 @@ pub enum TlsError {
     #[error(transparent)]
     Certificate(#[from] InvalidCertificate),
     /// The peer's certificate was issued for a different name.
-    #[error("the certificate is for another name than {expected}")]
+    #[error("the certificate is not valid for {expected}")]
     OtherName {
         /// The expected names, joined by `or`. A certificate for any one of them would be accepted.
         expected: String,

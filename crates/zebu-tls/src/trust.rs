@@ -450,11 +450,13 @@ impl fmt::Display for Untrusted {
         };
         f.write_str(match self {
             Self::Unchecked => {
-                "the certificate has no extensions, is one of an authority, or depends on policies, on constraints for distinguished names or on an intermediate authority for other purposes, so it cannot be checked for revocation (crl, ocsp)"
+                "the certificate has no extensions, is a CA certificate, or depends on policies, on constraints for \
+                 distinguished names or on an intermediate authority for other purposes, so it cannot be checked for \
+                 revocation (crl, ocsp)"
             }
             Self::KeyUsage => "the certificate may not be used for signatures, which every client needs (key usage)",
             Self::Revoked { responder } => {
-                return write!(f, "the certificate was revoked by its authority, as {responder} has answered (ocsp)");
+                return write!(f, "the certificate was revoked by its authority, according to {responder} (ocsp)");
             }
             Self::Undecided { reason, lists } => {
                 return write!(f, "nothing confirms that the certificate was not revoked (ocsp): {reason}; {lists}");
@@ -474,7 +476,8 @@ impl fmt::Display for Untrusted {
                 "the certificate, or one between it and its authority, is signed with an algorithm that is not secure, such as SHA-1; issue it again with SHA-256"
             }
             Self::Unusual(Flaw::Unsuitable) => {
-                "the certificate is marked as that of an authority or has no extensions, and is signed with SHA-1, or may not be used for this purpose; issue it again"
+                "the certificate is marked as a CA certificate or has no extensions, and is signed with SHA-1, or may \
+                 not be used for this purpose; issue it again"
             }
             Self::Chain(CertRevoked) => "the certificate was revoked by its authority",
             Self::Chain(CrlExpired { .. }) => "the revocation list of the certificate's authority has expired (crl)",

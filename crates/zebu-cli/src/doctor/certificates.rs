@@ -83,7 +83,7 @@ fn store(tls: &TlsSettings, purpose: Purpose, config: &Config, now: SystemTime, 
                         "{file}: {expired} of {} trusted certificates have expired",
                         authorities.len()
                     ),
-                    "peers whose certificates they have issued are refused; add the new certificates of the authority",
+                    "peers with certificates issued by these CAs are rejected; add the renewed CA certificates",
                 );
             }
         }
@@ -141,10 +141,10 @@ fn own(
         severity,
         AREA,
         format!(
-            "{file}: the certificate is not for {}, as this server is called in its list",
+            "{file}: the certificate is not for {}, this server's name in the server list",
             hosts.join(" or ")
         ),
-        "peers that compare names refuse it; issue one with this name among its alternative names",
+        "peers that verify host names reject it; reissue it with this subject alternative name",
     );
 }
 
@@ -163,7 +163,7 @@ fn lifetime(validity: &Validity, subject: &str, now: SystemTime, findings: &mut 
         Lifetime::NotYetValid => findings.problem(
             AREA,
             format!("{subject} is not valid yet; peers refuse it"),
-            "check the clock of this machine and of the one that has issued the certificate",
+            "check the clock of this machine and of the one that issued the certificate",
         ),
     }
 }

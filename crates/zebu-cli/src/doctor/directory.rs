@@ -97,7 +97,7 @@ fn directory(directory: &Path, expected: &Expected, config: &Config, findings: &
             );
         }
         Err(error) => {
-            let advice = "the server needs this directory; create it, and give it to the user of the server";
+            let advice = "the server needs this directory; create it, and make the server's user its owner";
             return findings.problem(AREA, format!("{name}: {error}"), advice);
         }
     };
@@ -117,7 +117,7 @@ fn directory(directory: &Path, expected: &Expected, config: &Config, findings: &
             return findings.note(AREA, format!("{name} contains no data"), "");
         }
         Err(error) => {
-            let advice = "run zebu doctor as the user of the server";
+            let advice = "run zebu doctor as the server's user";
             return findings.warning(AREA, format!("{}: {error}", inner.display()), advice);
         }
     };
@@ -130,12 +130,13 @@ fn permissions(directory: &Path, metadata: &Metadata, findings: &mut Findings) {
         mode if mode & 0o002 != 0 => findings.problem(
             AREA,
             format!("every user of this machine can change {name}"),
-            "anybody here can replace or delete the data; run chmod o-rwx on the directory",
+            "any local user can replace or delete the data; run chmod o-rwx on the directory",
         ),
         mode if mode & 0o005 == 0o005 => findings.note(
             AREA,
             format!("every user of this machine can read {name}"),
-            "the files contain all nodes, also those that ACLs protect; run chmod o-rwx on the directory if that matters",
+            "the files contain all nodes, even those protected by ACLs; run chmod o-rwx on the directory if that \
+             matters",
         ),
         _ => {}
     }
@@ -222,7 +223,7 @@ impl Contents {
         warn(
             &self.empty_snapshots,
             "empty snapshots",
-            "a full disk or a crash has left them; they contain nothing, and servers skip them",
+            "left by a full disk or a crash; they contain nothing, and servers skip them",
         );
         warn(
             &self.refills,
@@ -238,7 +239,7 @@ impl Contents {
             warn(
                 &self.logs,
                 "log files, although dataLogDir is another directory",
-                "the server does not start like this; move them to version-2 in dataLogDir if they are newer than the \
+                "this prevents startup; move them to version-2 in dataLogDir if they are newer than the \
                  log files there",
             );
         }
@@ -246,7 +247,7 @@ impl Contents {
             warn(
                 &self.snapshots,
                 "snapshots, although dataDir is another directory",
-                "the server does not start like this; move them to version-2 in dataDir if they are newer than the \
+                "this prevents startup; move them to version-2 in dataDir if they are newer than the \
                  snapshots there",
             );
         }
@@ -270,14 +271,14 @@ impl Contents {
             findings.note(
                 AREA,
                 format!("{place}: {}", some_of(&self.temporary)),
-                "files that are being written, or were when a server ended; the next start removes them",
+                "files that are being written, or were when a server stopped; the next start removes them",
             );
         }
         if config.purge.interval_ms.is_none() && self.snapshots.len() > SNAPSHOTS_MAX {
             findings.warning(
                 AREA,
                 format!("{place}: nothing deletes old snapshots and logs"),
-                "the disk will be full one day; set autopurge.purgeInterval=24 in zoo.cfg",
+                "the disk will eventually fill up; set autopurge.purgeInterval=24 in zoo.cfg",
             );
         }
     }
@@ -323,7 +324,7 @@ fn secrets(config: &Config, findings: &mut Findings) {
             findings.warning(
                 "secrets",
                 format!("every user of this machine can read {}", file.display()),
-                "the file contains a key or passwords; give it to the user of the server, and run chmod 600 on it",
+                "the file contains a key or passwords; make the server's user its owner, and run chmod 600 on it",
             );
         }
     }

@@ -115,7 +115,7 @@ fn flushes(directory: &Path, findings: &mut Findings) {
         Some(Err(error)) => findings.note(
             AREA,
             format!("{name}: cannot measure flushes: {error}"),
-            "run zebu doctor as the user of the server",
+            "run zebu doctor as the server's user",
         ),
         Some(Ok(times)) => {
             let middle = times[times.len() / 2];

@@ -54,7 +54,7 @@ impl Members<'_> {
                     "name the client addresses of running servers; a port that accepts only TLS needs --trust-store";
                 findings.note(
                     "members",
-                    "no server was asked: the file has no address for that",
+                    "no server was queried: the file has no client address",
                     advice,
                 );
             }
@@ -232,7 +232,7 @@ fn clocks(seen: &[Seen], findings: &mut Findings) {
                 most_ms.abs_diff(*least_ms),
                 behind.server
             ),
-            "the times of nodes jump when another server leads; run a time service such as chronyd on each machine",
+            "node timestamps jump when the leader changes; run a time service such as chronyd on each machine",
         );
     } else if least_ms.unsigned_abs().min(most_ms.unsigned_abs()) > CLOCKS_MS_MAX {
         findings.warning(

@@ -132,7 +132,11 @@ impl Doctor {
         }
         let config = explanation.config?;
         match zebu_server::check_files(&config) {
-            Err(error) => findings.problem("configuration", error.to_string(), "a server does not start like this"),
+            Err(error) => findings.problem(
+                "configuration",
+                error.to_string(),
+                "this prevents the server from starting",
+            ),
             Ok(()) => findings.good(
                 "configuration",
                 format!("a server with {} starts; {see}", file.display()),

@@ -79,7 +79,7 @@ enum InspectError {
     Checksum(Box<LogDamage>),
     #[error("{error}. {} ends before this record", copy.display())]
     EarlyEnd { copy: PathBuf, error: RecordsError },
-    #[error("the input has ended before the question was answered; -y answers all with yes")]
+    #[error("input ended before the question was answered; use -y to answer yes to all")]
     NoAnswer,
     #[error("{}: there is no node {node}", path.display())]
     NoNode { path: PathBuf, node: String },

@@ -215,11 +215,7 @@ fn failed_connections_are_explained() {
         prints(&[command, &[&secure], &good[..], last].concat(), &[], "");
         fails(&plain, &good, "check whether this port accepts TLS");
         fails(&secure, &[], "A port for TLS needs --trust-store");
-        fails(
-            &secure,
-            &good[1..],
-            "the certificate is for another name than 127.0.0.1",
-        );
+        fails(&secure, &good[1..], "the certificate is not valid for 127.0.0.1");
         fails(
             &secure,
             &options(&other_trusted, &key),

@@ -72,7 +72,7 @@ pub enum InitialMessageError {
     )]
     Length(i32),
     /// An address is malformed.
-    #[error("{0:?} is no host:port in the initial message of an election connection")]
+    #[error("{0:?} is not a valid host:port in the initial message of an election connection")]
     Address(String),
 }
 

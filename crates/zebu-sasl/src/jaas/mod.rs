@@ -97,7 +97,7 @@ enum Problem {
     OpenQuote(usize),
     #[error("the comment is not closed")]
     OpenComment,
-    #[error("the flag {0:?} is none of required, requisite, sufficient, optional")]
+    #[error("the flag {0:?} is not one of required, requisite, sufficient, optional")]
     Flag(String),
     #[error("a second section `{}`", .0.escape_debug())]
     SecondSection(String),

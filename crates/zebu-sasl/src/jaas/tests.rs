@@ -98,7 +98,7 @@ fn errors_name_the_line() {
         ),
         (
             "Server {\n a.B\n x=\"1\";\n};\n",
-            "jaas.conf, line 3: the flag \"x\" is none of required, requisite, sufficient, optional",
+            "jaas.conf, line 3: the flag \"x\" is not one of required, requisite, sufficient, optional",
         ),
         (
             "Server\n a.B required; };",

@@ -312,7 +312,7 @@ fn refusal(error: KrbError, client: &Principal, server: &Principal) -> KerberosE
         14 => "the KDC has no common encryption type with the keys in use".to_owned(),
         18 => format!("{client} is locked or has expired"),
         23 => format!("the key of {client} has expired"),
-        24 | 31 => format!("the key of {client} is not the KDC's: export the keytab again"),
+        24 | 31 => format!("the key of {client} does not match the KDC's: export the keytab again"),
         32 => format!("the ticket of {client} has expired"),
         37 => {
             let difference = seconds_between(SystemTime::now(), error.server_time.to_system_time());

@@ -88,7 +88,7 @@ pub(crate) enum KerberosError {
     #[error("the ticket of {0} is not valid yet")]
     TicketNotValid(Principal),
     /// The client's first message is identical to one received earlier, so this may be a replay attack.
-    #[error("the message with which {0} identifies itself was received before")]
+    #[error("replay detected: the authenticator of {0} was already used")]
     Replay(Principal),
     /// The client name in the authenticator differs from the one in the ticket.
     #[error("the ticket of {0} was sent under another name")]
@@ -103,7 +103,7 @@ pub(crate) enum KerberosError {
         client: String,
     },
     /// A signature or encrypted data failed verification: the message was altered, or was created with a different key.
-    #[error("a message was changed on its way, or made with another key")]
+    #[error("a message was modified in transit, or uses a different key")]
     WrongSignature,
     /// A token is not valid at this point in the exchange.
     #[error("invalid token: {0}")]

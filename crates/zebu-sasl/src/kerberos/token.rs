@@ -34,18 +34,18 @@ pub(crate) fn frame(content: Content, message: &[u8]) -> Result<Vec<u8>, Kerbero
 
 /// Returns the message in an initial token.
 pub(crate) fn unframe(content: Content, token: &[u8]) -> Result<&[u8], KerberosError> {
-    const INVALID: KerberosError = KerberosError::InvalidToken("it is no initial token of the Kerberos mechanism");
+    const INVALID: KerberosError = KerberosError::InvalidToken("it is not an initial Kerberos token");
     let mut reader = SliceReader::new(token).map_err(|_| INVALID)?;
     let header = Header::decode(&mut reader).map_err(|_| INVALID)?;
     if header.tag() != INITIAL || header.length() != reader.remaining_len() {
         return Err(INVALID);
     }
     if ObjectIdentifier::decode(&mut reader).ok() != Some(MECHANISM) {
-        return Err(KerberosError::InvalidToken("it names another mechanism than Kerberos"));
+        return Err(KerberosError::InvalidToken("it names a mechanism other than Kerberos"));
     }
     let rest = reader.read_slice(reader.remaining_len()).map_err(|_| INVALID)?;
     rest.strip_prefix(&(content as u16).to_be_bytes())
-        .ok_or(KerberosError::InvalidToken("it has another message than expected"))
+        .ok_or(KerberosError::InvalidToken("it has an unexpected message type"))
 }
 
 /// One of the two sides of a connection.
@@ -103,7 +103,7 @@ pub(crate) fn unwrap(key: &Key, from: Side, token: &[u8]) -> Result<Vec<u8>, Ker
     const SHORT: KerberosError = KerberosError::InvalidToken("it is too short for a signed message");
     let (head, body) = token.split_at_checked(HEADER_BYTES).ok_or(SHORT)?;
     let &[5, 4, flags, 0xff, long, short, turn_long, turn_short, ref sequence @ ..] = head else {
-        return Err(KerberosError::InvalidToken("it is no signed message"));
+        return Err(KerberosError::InvalidToken("it is not a signed message"));
     };
     if flags & SEALED != 0 {
         return Err(KerberosError::InvalidToken(

@@ -277,7 +277,7 @@ impl Admin {
             return Response::text(
                 StatusCode::FORBIDDEN,
                 PLAIN,
-                "The console is used under its own address only.\n",
+                "The console is only available at its own address.\n",
             );
         }
         match self.server.get().zip(self.console.get()) {

@@ -85,9 +85,9 @@ static ABOUT: &[About] = &[
     ),
     about(
         "clientPortListenBacklog",
-        "most connections that wait until the server accepts them",
+        "maximum number of connections waiting to be accepted",
     ),
-    about("clientTcpKeepAlive", "true: TCP keepalive on connections of clients"),
+    about("clientTcpKeepAlive", "true: TCP keepalive on client connections"),
     about(
         "nio.sessionlessCnxnTimeout",
         "time in which a new connection must open a session",
@@ -114,30 +114,27 @@ static ABOUT: &[About] = &[
     // Limits
     about(
         "maxClientCnxns",
-        "most connections from one address; each port for clients counts its own",
+        "maximum connections from one address, per client port",
     ),
-    about(
-        "maxCnxns",
-        "most connections from all addresses; each port for clients counts its own",
-    ),
+    about("maxCnxns", "maximum connections in total, per client port"),
     about(
         "globalOutstandingLimit",
         "requests in flight above which the server reads only from idle connections",
     ),
     about(
         "jute.maxbuffer",
-        "longest request of a client, and so the most data in a node",
+        "maximum request size, which also limits a node's data",
     ),
     counted(
         "largeRequestMaxBytes",
         "bytes",
-        "most memory for large requests in flight",
+        "memory limit for large requests in flight",
     ),
     about("largeRequestThreshold", "size above which a request is large"),
     about("enforceQuota", "true: writes above a hard quota are refused"),
     about(
         "request_throttle_max_requests",
-        "most requests in flight; further requests wait",
+        "maximum requests in flight; further requests wait",
     ),
     about(
         "request_throttle_stall_time",
@@ -175,11 +172,11 @@ static ABOUT: &[About] = &[
     ),
     about(
         "connection_throttle_decrease_ratio",
-        "part of the tokens that may be missing while random refusals become fewer",
+        "random refusals decrease while less than this fraction of the tokens is used up",
     ),
     about(
         "connection_throttle_weight_enabled",
-        "true: kinds of sessions take different numbers of tokens",
+        "true: the token cost depends on the kind of session",
     ),
     counted(
         "connection_throttle_global_session_weight",
@@ -211,7 +208,7 @@ static ABOUT: &[About] = &[
     ),
     about(
         "znode.container.maxPerMinute",
-        "most empty containers and expired nodes that are deleted in a minute",
+        "maximum deletions of empty containers and expired nodes per minute",
     ),
     about(
         "znode.container.maxNeverUsedIntervalMs",
@@ -232,9 +229,12 @@ static ABOUT: &[About] = &[
     counted(
         "snapCount",
         "transactions",
-        "most transactions between two snapshots of a small tree",
+        "maximum transactions between two snapshots of a small tree",
     ),
-    about("snapSizeLimitInKb", "most log between two snapshots of a small tree"),
+    about(
+        "snapSizeLimitInKb",
+        "maximum log growth between two snapshots of a small tree",
+    ),
     about("txnLogSizeLimitInKb", "size at which the server begins a new log file"),
     about(
         "forceSync",
@@ -298,7 +298,7 @@ static ABOUT: &[About] = &[
         "connectToLearnerMasterLimit",
         "time in which a leader must accept the connection of a learner; 1.5 s if it is not set",
     ),
-    about("electionAlg", "algorithm of the election; there is only one"),
+    about("electionAlg", "election algorithm; there is only one"),
     about(
         "quorumListenOnAllIPs",
         "true: the ports for other servers are open on all interfaces",
@@ -328,7 +328,7 @@ static ABOUT: &[About] = &[
         "electionPortBindRetry",
         "attempts to open the election port while it is in use; 0: no limit",
     ),
-    about("tcpKeepAlive", "true: TCP keepalive on connections for the election"),
+    about("tcpKeepAlive", "true: TCP keepalive on election connections"),
     about(
         "follower.nodelay",
         "true: a learner sends packets without a delay (TCP_NODELAY)",
@@ -351,15 +351,15 @@ static ABOUT: &[About] = &[
     ),
     about(
         "leader.maxConcurrentSnapSyncs",
-        "most learners that receive the whole tree at the same time",
+        "maximum number of learners receiving the whole tree at once",
     ),
     about(
         "leader.maxConcurrentDiffSyncs",
-        "most learners that receive missing transactions at the same time",
+        "maximum number of learners receiving missed transactions at once",
     ),
     about(
         "snapshotSizeFactor",
-        "part of the size of a snapshot up to which a learner receives transactions from disk",
+        "maximum amount of log sent to a learner from disk, as a fraction of the snapshot size",
     ),
     counted(
         "commitLogCount",
@@ -385,15 +385,15 @@ static ABOUT: &[About] = &[
     ),
     about(
         "DigestAuthenticationProvider.superDigest",
-        "digest of the superuser, whom no ACL limits",
+        "digest of the superuser, who bypasses all ACLs",
     ),
     about(
         "DigestAuthenticationProvider.digestAlg",
-        "hash of passwords of the scheme digest; must be the same on all servers",
+        "password hash for the digest scheme; must be the same on all servers",
     ),
     about(
         "X509AuthenticationProvider.superUser",
-        "subject of the certificate whose owner no ACL limits",
+        "certificate subject of the superuser, who bypasses all ACLs",
     ),
     about("skipACL", "yes: ACLs are ignored"),
     about(
@@ -402,7 +402,7 @@ static ABOUT: &[About] = &[
     ),
     about(
         "enforce.auth.schemes",
-        "schemes with one of which a client must authenticate",
+        "a client must authenticate with one of these schemes",
     ),
     about(
         "ensembleAuthName",
@@ -447,15 +447,15 @@ static ABOUT: &[About] = &[
     ),
     about(
         "kerberos.removeHostFromPrincipal",
-        "true: ids in ACLs lack the host of the principal",
+        "true: the principal's host is omitted from ids in ACLs",
     ),
     about(
         "kerberos.removeRealmFromPrincipal",
-        "true: ids in ACLs lack the realm of the principal",
+        "true: the principal's realm is omitted from ids in ACLs",
     ),
     about(
         "kerberos.canonicalizeHostNames",
-        "true: principals of other servers contain the names that DNS gives to their addresses",
+        "true: other servers' principals use their canonical DNS names",
     ),
     about("security.auth_to_local", "rules that turn principals into short names"),
     about("quorum.auth.enableSasl", "true: other servers can log in to this one"),
@@ -526,11 +526,11 @@ static ABOUT: &[About] = &[
     ),
     about(
         "metricsProvider.exportJvmInfo",
-        "true: the page for Prometheus has memory, threads and files of the process",
+        "true: the process's memory, threads and open files are exported to Prometheus",
     ),
     about(
         "metricsProvider.names",
-        "release whose names the page for Prometheus has; exists only in zebu",
+        "ZooKeeper release whose Prometheus metric names are used; exists only in zebu",
     ),
     about("audit.enable", "true: changes by clients are written to the audit log"),
     about(
@@ -541,11 +541,11 @@ static ABOUT: &[About] = &[
     about("log.format", "format of the server's log; exists only in zebu"),
     about(
         "log.level",
-        "least important lines in the server's log; RUST_LOG decides if it is not set; exists only in zebu",
+        "minimum log level; RUST_LOG decides if it is not set; exists only in zebu",
     ),
     about(
         "request.warningthresholdms",
-        "time from which the log reports a write as slow; exists only in zebu",
+        "threshold for logging a write as slow; exists only in zebu",
     ),
     about(
         "otlp.endpoint",
@@ -553,7 +553,7 @@ static ABOUT: &[About] = &[
     ),
     about(
         "otlp.sampleRate",
-        "one of this many writes is sent as spans, and all slow ones; exists only in zebu",
+        "one in this many writes is traced, as is every slow write; exists only in zebu",
     ),
     about(
         "diskReserveInKb",
@@ -568,7 +568,7 @@ static ABOUT: &[About] = &[
     ),
     about(
         "netty.server.outstandingHandshake.limit",
-        "most TLS handshakes in progress on a port for clients",
+        "maximum concurrent TLS handshakes per client port",
     ),
     about(
         "fips-mode",
@@ -586,20 +586,14 @@ static ABOUT_TLS: &[About] = &[
     ),
     about("keyStore.password", "password of the key store"),
     about("keyStore.passwordPath", "file with the password of the key store"),
-    about(
-        "keyStore.type",
-        "format of the key store; it is recognized without this setting",
-    ),
+    about("keyStore.type", "format of the key store; detected automatically"),
     about(
         "trustStore.location",
         "file with the certificates of trusted authorities",
     ),
     about("trustStore.password", "password of the trust store"),
     about("trustStore.passwordPath", "file with the password of the trust store"),
-    about(
-        "trustStore.type",
-        "format of the trust store; it is recognized without this setting",
-    ),
+    about("trustStore.type", "format of the trust store; detected automatically"),
     about("protocol", "version of TLS, if enabledProtocols is not set"),
     about("enabledProtocols", "versions of TLS"),
     about("ciphersuites", "cipher suites by their Java names"),
@@ -620,10 +614,7 @@ static ABOUT_TLS: &[About] = &[
         "crl.location",
         "file with revocation lists; without it, they are downloaded from the addresses in certificates",
     ),
-    about(
-        "ocsp",
-        "true: responders of the authority are asked whether a certificate was revoked",
-    ),
+    about("ocsp", "true: certificates are checked for revocation with OCSP"),
     about("authProvider", "authentication of clients by certificate"),
     about("context.supplier.class", "Java class that makes TLS connections"),
     counted(

@@ -161,7 +161,7 @@ pub enum ConfigError {
 /// Returns advice to append to the error message for an unreadable file.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::PermissionDenied => "; let the user of the server read it",
+        io::ErrorKind::PermissionDenied => "; give the server's user read access",
         io::ErrorKind::IsADirectory => "; name a file in this directory, for example zoo.cfg",
         _ => "",
     }

@@ -71,7 +71,7 @@ fn strangeness(value: &str, written: Option<&str>) -> Option<&'static str> {
     } else if value.starts_with(QUOTES) || value.ends_with(QUOTES) {
         Some("quotes are part of the name")
     } else if value.contains('\\') || written.is_some_and(loses_backslashes) {
-        Some("a backslash is an escape in this file, and is no separator on this system")
+        Some("a backslash is an escape in this file, and not a path separator on this system")
     } else if value.as_bytes().get(1) == Some(&b':') && value.starts_with(|c: char| c.is_ascii_alphabetic()) {
         Some("this system has no drives, so this is a directory in the working directory")
     } else if value.starts_with('~') {

@@ -201,7 +201,7 @@ impl Draft {
         Err(ConfigError::Incomplete {
             place: self.place_of_protection(settings, key),
             key,
-            needed: "another port than clientPort, which accepts both with client.portUnification=true",
+            needed: "a port other than clientPort, which accepts both with client.portUnification=true",
         })
     }
 

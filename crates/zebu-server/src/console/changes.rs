@@ -90,7 +90,7 @@ impl Change {
                     Some("open") => AclList::OPEN,
                     Some("readable") => AclList::new(vec![own(), Acl::new(Perms::READ, "world", "anyone")]),
                     None | Some("own") => AclList::new(vec![own()]),
-                    Some(_) => return Err(Refusal::bad_parameter("This access is not known.")),
+                    Some(_) => return Err(Refusal::bad_parameter("Unknown access setting.")),
                 };
                 Self::Create { op, flags, acl }
             }

@@ -65,7 +65,7 @@ impl From<ErrorCode> for Refusal {
     fn from(error: ErrorCode) -> Self {
         let (status, text) = match error {
             ErrorCode::NoNode => (StatusCode::NOT_FOUND, "There is no node with this path."),
-            ErrorCode::NoAuth => (StatusCode::FORBIDDEN, "The ACL does not permit this to you."),
+            ErrorCode::NoAuth => (StatusCode::FORBIDDEN, "The ACL does not allow you to do this."),
             ErrorCode::AuthFailed => (StatusCode::UNAUTHORIZED, "The server does not accept this login."),
             ErrorCode::SessionClosedRequireSaslAuth => (
                 StatusCode::FORBIDDEN,

@@ -213,7 +213,7 @@ impl EnsembleDriver {
             ElectionEvent::Panicked => {
                 out.host.shared.fail(Fatal {
                     code: ExitCode::UnexpectedError,
-                    message: "a task of the election port has panicked; this is a bug in zebu".into(),
+                    message: "an election port task panicked; this is a bug in zebu".into(),
                 });
                 Err(Stopped)
             }

@@ -530,7 +530,7 @@ impl Link {
                 let replica = applied.read();
                 // The tree is unlocked between reads, so it may have been replaced in the meantime.
                 if applied.tree_generation() != source.generation {
-                    return Err(io::Error::other("this server has another tree by now"));
+                    return Err(io::Error::other("this server's tree has been replaced"));
                 }
                 replica.tree().read_capture(&source.capture, &mut piece, PIECE_BYTES)
             };

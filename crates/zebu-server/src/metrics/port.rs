@@ -188,7 +188,7 @@ impl Metrics {
             Ok(Err(_)) | Err(_) => Response::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 PLAIN,
-                "The server could not make the page; its log has the reason.\n",
+                "The server could not generate the page; its log has the reason.\n",
             ),
         }
     }

@@ -77,7 +77,7 @@ pub(crate) enum RestoreError {
         "The restore was interrupted: {0}. Some changes may have been made; send the same request again to complete them"
     )]
     Interrupted(&'static str),
-    #[error("The snapshot cannot be kept while it is read, and nothing has changed: {0}")]
+    #[error("The snapshot cannot be stored temporarily, and nothing has changed: {0}")]
     Disk(String),
 }
 

@@ -69,7 +69,7 @@ fn suffix(start: &[u8]) -> Result<&'static str, RestoreError> {
         [0x82, b'S', b'N', b'A', ..] => Ok(".snappy"),
         [] => Err(RestoreError::Unusable("the body of the request is empty".to_owned())),
         _ => Err(RestoreError::Unusable(
-            "it is not a snapshot of ZooKeeper: no snapshot header at byte 0".to_owned(),
+            "it is not a ZooKeeper snapshot: no snapshot header at byte 0".to_owned(),
         )),
     }
 }

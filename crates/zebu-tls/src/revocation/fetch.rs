@@ -66,7 +66,7 @@ pub(super) async fn ask(url: &str, question: Bytes) -> Result<Bytes, String> {
 async fn exchange(url: &str, request: Builder, content: Bytes, bytes_max: usize) -> Result<Response<Bytes>, String> {
     let url: Uri = url.parse().map_err(|_| "the address is invalid".to_owned())?;
     let (Some("http"), Some(authority), Some(host)) = (url.scheme_str(), url.authority(), url.host()) else {
-        return Err("the address is not one for HTTP".to_owned());
+        return Err("the address is not an HTTP URL".to_owned());
     };
     let host = host.trim_start_matches('[').trim_end_matches(']');
     let socket = TcpStream::connect((host, url.port_u16().unwrap_or(80)));

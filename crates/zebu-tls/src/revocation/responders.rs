@@ -118,7 +118,7 @@ impl Responders {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Unconfirmed> {
         let undecided = |reason: &str| Unconfirmed::Undecided(reason.to_owned());
-        let url = responder(certificate).ok_or_else(|| undecided("the certificate names no responder for HTTP"))?;
+        let url = responder(certificate).ok_or_else(|| undecided("the certificate names no HTTP responder"))?;
         let id = CertificateId::new(certificate, issuer).ok_or_else(|| undecided("the certificate cannot be read"))?;
         let request = Request::new(id.clone()).to_der();
         let request = request.map_err(|error| Unconfirmed::Undecided(error.to_string()))?;

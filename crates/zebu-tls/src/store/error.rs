@@ -48,7 +48,8 @@ pub enum Problem {
     WrongPassword,
     /// The password opens the store, but does not decrypt a key in it.
     #[error(
-        "key `{0}` has another password than the store. Give both the same one: `keytool -keypasswd -alias {0} -keystore FILE`"
+        "key `{0}` and the store have different passwords. Give both the same one: `keytool -keypasswd -alias {0} \
+         -keystore FILE`"
     )]
     KeyPassword(String),
     /// The file is truncated.
@@ -75,9 +76,7 @@ pub enum Problem {
     #[error("the store has a private key, but no certificate. Put the server's certificate into this file too")]
     NoCertificate,
     /// No certificate in the store matches the private key.
-    #[error(
-        "no certificate in the store belongs to private key `{0}`. Replace the key or the certificate by the one that was made with it"
-    )]
+    #[error("no certificate in the store belongs to private key `{0}`. Use a key and a certificate that match")]
     NotTogether(String),
     /// TLS does not support the private key's algorithm or size.
     #[error(

@@ -21,7 +21,7 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
     reader.take(4)?;
     let version = reader.u32()?;
     if !matches!(version, 1 | 2) {
-        return Err(Problem::Damaged("its version is not one of JKS"));
+        return Err(Problem::Damaged("its JKS version is unknown"));
     }
     for _ in 0..reader.u32()? {
         reader.entry(version, &mut contents)?;

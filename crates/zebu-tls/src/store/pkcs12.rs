@@ -84,6 +84,6 @@ fn problem(error: &Error, password: &Secret) -> Problem {
         }
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => UNSUPPORTED,
         Error::InvalidParameters => Problem::Damaged("its encryption has parameters that are not accepted"),
-        _ => Problem::Damaged("its content breaks the rules of PKCS12, or the password is wrong"),
+        _ => Problem::Damaged("its content is not valid PKCS12, or the password is wrong"),
     }
 }

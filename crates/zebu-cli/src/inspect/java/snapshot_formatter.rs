@@ -33,7 +33,7 @@ pub(super) fn run(words: &[OsString], out: &mut dyn Write) -> Result<u8, Inspect
                 };
                 return inspect.print(Path::new(file), out).map(|()| 0);
             }
-            None => "-d and -json exclude each other".to_owned(),
+            None => "-d and -json are mutually exclusive".to_owned(),
             Some(problem) => problem,
         },
         _ => USAGE.to_owned(),

@@ -37,7 +37,7 @@ impl QuorumConfig {
     /// text; Java ZooKeeper resolves them first.
     pub fn with_change(&self, joining: Option<&str>, leaving: Option<&str>) -> Result<Self, ChangeError> {
         if self.is_hierarchical() {
-            let why = "where groups decide, only a whole new list can be given (newMembers)";
+            let why = "with hierarchical quorums, the complete new list must be given (newMembers)";
             return Err(ChangeError::Wrong(why.to_owned()));
         }
         let mut config = self.clone();
@@ -51,7 +51,7 @@ impl QuorumConfig {
             for (other, there) in config.members.iter().filter(|(other, _)| **other != sid) {
                 if let Some(address) = shared_address(&member, there) {
                     return Err(ChangeError::Wrong(format!(
-                        "server {sid} is to have {address}, which server {other} has"
+                        "server {sid} cannot use {address}: server {other} uses it"
                     )));
                 }
             }
@@ -96,7 +96,7 @@ fn joiner(line: &str) -> Result<(Sid, Member), ChangeError> {
         .map_err(|_| ChangeError::Unexpected(format!("{number:?} is no server id")))?;
     let member = Member::parse(value).map_err(|allowed| wrong(&allowed))?;
     if member.client.is_none() {
-        return Err(wrong("a line with a client port, behind a semicolon"));
+        return Err(wrong("a line with a client port after a semicolon"));
     }
     Ok((Sid(sid), member))
 }
@@ -154,7 +154,7 @@ mod tests {
         assert!(wrong(Some("server.4=d:1:2;3=4"), None).contains("server.N="));
         assert_eq!(
             wrong(Some("server.4=x:1:2;d:3"), None),
-            "server 4 is to have d:3, which server 3 has"
+            "server 4 cannot use d:3: server 3 uses it"
         );
         assert!(wrong(Some("server.4=b:2:7;3"), None).contains("server 2 has"));
         for (joining, leaving) in [(None, Some("x")), (Some("server.x=d:1:2;3"), None)] {

@@ -181,7 +181,7 @@ impl QuorumConfig {
                 }
             }
             _ => {
-                let weight = value.parse().map_err(|_| "a whole number from 0 on")?;
+                let weight = value.parse().map_err(|_| "a whole number, 0 or more")?;
                 self.weights.insert(Sid(number), weight);
             }
         }
@@ -205,11 +205,11 @@ impl QuorumConfig {
         }
         for sid in self.groups.keys() {
             let Some(member) = self.members.get(sid) else {
-                return Err(format!("there is no server {sid}, but a group has it"));
+                return Err(format!("there is no server {sid}, but a group lists it"));
             };
             if member.role == Role::Observer && !self.weights.contains_key(sid) {
                 return Err(format!(
-                    "server {sid} only observes and has no weight, but a group has it"
+                    "server {sid} only observes and has no weight, but a group lists it"
                 ));
             }
         }
@@ -226,7 +226,7 @@ impl QuorumConfig {
         let participants = self.participants().count();
         let observers = self.observers().count();
         if participants == 0 && !standalone_enabled {
-            return Err("standaloneEnabled=false needs one voting server at least".to_owned());
+            return Err("standaloneEnabled=false needs at least one voting server".to_owned());
         }
         if observers > 0 && (participants == 0 || (participants == 1 && standalone_enabled)) {
             return Err("observers need an ensemble to observe".to_owned());
@@ -273,12 +273,12 @@ mod tests {
         stranger.push(("group.3", "4"));
         assert_eq!(
             config(&stranger).expect("each line is right").check(true),
-            Err("there is no server 4, but a group has it".to_owned())
+            Err("there is no server 4, but a group lists it".to_owned())
         );
         stranger.push(("server.4", "d:1:2:observer"));
         assert_eq!(
             config(&stranger).expect("each line is right").check(true),
-            Err("server 4 only observes and has no weight, but a group has it".to_owned())
+            Err("server 4 only observes and has no weight, but a group lists it".to_owned())
         );
         stranger.push(("weight.4", "2"));
         assert_eq!(config(&stranger).expect("each line is right").check(true), Ok(()));

@@ -195,7 +195,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
         None => failure(
             StatusCode::INTERNAL_SERVER_ERROR,
             command.names[0],
-            "The server is stopping, or an error is in its log".to_owned(),
+            "The server is stopping or has failed; see its log".to_owned(),
         ),
     }
 }

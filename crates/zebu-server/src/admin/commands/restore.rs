@@ -31,7 +31,7 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
     let turn = admin.restoring.clone().try_acquire_owned();
     let Some(turn) = turn.ok().filter(|_| admin.restores.is_over()) else {
         shared.stats.admin.restores_limited.add(1);
-        let error = "Another snapshot is being restored, or was restored shortly before; try again later (admin.rateLimiterIntervalInMS)";
+        let error = "Another snapshot is being restored, or was restored recently; try again later (admin.rateLimiterIntervalInMS)";
         return Answer::failure(StatusCode::TOO_MANY_REQUESTS, error);
     };
     tracing::info!(client = %request.peer, "receiving a snapshot to restore");
@@ -83,7 +83,7 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
         Ok(Err(error)) => failure(shared, &error),
         Err(_) => Answer::failure(
             StatusCode::INTERNAL_SERVER_ERROR,
-            "An error is in the log of the server",
+            "Internal error; see the server's log",
         ),
     }
 }

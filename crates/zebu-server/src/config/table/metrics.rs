@@ -102,7 +102,7 @@ pub(super) static KEYS: &[Key] = &[
     text(
         "metricsProvider.ssl.ciphersuites",
         FileOnly,
-        "names of cipher suites between commas",
+        "comma-separated cipher suite names",
         |d, text| {
             let names: Vec<_> = items(text).map(str::to_owned).collect();
             d.metrics.tls.cipher_suites = (!names.is_empty()).then_some(names);

@@ -351,7 +351,7 @@ pub(super) static KEYS: &[Key] = &[
         "4lw.commands.whitelist",
         Prefixed,
         Set::Text {
-            allowed: "four-letter words between commas, or *",
+            allowed: "comma-separated four-letter words, or *",
             set: |d, list| {
                 d.set_four_letter_words(list);
                 Some(())

@@ -63,7 +63,7 @@ macro_rules! port {
             text(
                 concat!($prefix, "ciphersuites"),
                 Prefixed,
-                "names of cipher suites between commas",
+                "comma-separated cipher suite names",
                 |d, text| {
                     let names: Vec<_> = items(text).map(str::to_owned).collect();
                     d.$draft.cipher_suites = (!names.is_empty()).then_some(names);
@@ -88,7 +88,7 @@ macro_rules! port {
             nothing(
                 concat!($prefix, "allowReverseDnsLookup"),
                 Prefixed,
-                "zebu asks no name server for the names of others",
+                "zebu does no reverse DNS lookups of its peers",
             ),
             switch(concat!($prefix, "crl"), |d, on| d.$draft.crl = Some(on)),
             // This setting exists only in zebu.

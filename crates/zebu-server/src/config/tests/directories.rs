@@ -27,7 +27,7 @@ fn suspicious_name_is_used_as_written_with_a_notice() {
         (
             "C:\\zk\\data",
             "C:zkdata",
-            "a backslash is an escape in this file, and is no separator on this system",
+            "a backslash is an escape in this file, and not a path separator on this system",
         ),
         (
             "C:/zk/data",

@@ -125,7 +125,7 @@ fn protection_without_its_files_is_refused() {
 #[test]
 fn ports_for_clients_must_differ() {
     let key = "ssl.keyStore.location=/k\nssl.clientAuth=none";
-    let refusal = "zoo.cfg:1: secureClientPort needs another port than clientPort, which accepts both with client.portUnification=true";
+    let refusal = "zoo.cfg:1: secureClientPort needs a port other than clientPort, which accepts both with client.portUnification=true";
     assert_eq!(member(&format!("secureClientPort=1\n{key}")), Err(refusal.to_owned()));
     assert_eq!(member(&format!("secureClientPort=2\n{key}")), Ok(vec![]));
     let addresses = "secureClientPortAddress=127.0.0.2\nclientPortAddress=127.0.0.1";

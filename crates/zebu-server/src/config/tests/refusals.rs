@@ -49,7 +49,7 @@ fn invalid_value_is_refused_with_its_line_and_the_allowed_values() {
         ("server.1=a:1:1", "two different ports"),
         ("server.1=a:1:2|b:1:2", "one address, unless multiAddress.enabled=true"),
         ("group.1=a", "server ids between colons"),
-        ("weight.1=-1", "a whole number from 0 on"),
+        ("weight.1=-1", "a whole number, 0 or more"),
         (
             "enforce.auth.enabled=true",
             "false, or true with a list of schemes in enforce.auth.schemes",
@@ -110,7 +110,7 @@ fn contradicting_values_are_refused() {
         ),
         (
             "standaloneEnabled=false",
-            "zoo.cfg: the list of servers is invalid: standaloneEnabled=false needs one voting server at least",
+            "zoo.cfg: the list of servers is invalid: standaloneEnabled=false needs at least one voting server",
         ),
         (
             "path=\\u00zz",

@@ -8,10 +8,10 @@ use super::{Metric, Source, counter, no_counter, row};
 const NO_CACHE: &str = "Replies share their data with the tree, so there is no cache of replies";
 const NO_DEAD_WATCHERS: &str = "The watches of a closed connection no longer fire, and are removed in the background";
 const NO_CHANGE_RECORDS: &str = "A transaction in flight has no list of changed nodes";
-const ONE_WAY: &str = "Every request takes the same way through the server";
+const ONE_WAY: &str = "Every request takes the same path through the server";
 
 pub(super) static ROWS: &[Metric] = &[
-    counter("watch_bytes", Bytes, "Events of watches sent to clients", |view| {
+    counter("watch_bytes", Bytes, "Watch events sent to clients", |view| {
         view.stats.event_bytes.get()
     }),
     counter(
@@ -103,7 +103,7 @@ pub(super) static ROWS: &[Metric] = &[
     counter(
         "connection_revalidate_count",
         Count,
-        "Clients that came back with an earlier session",
+        "Clients that reconnected to an existing session",
         |view| view.stats.connections.renewals.get(),
     ),
     no_counter(
@@ -135,7 +135,7 @@ pub(super) static ROWS: &[Metric] = &[
     counter(
         "ensemble_auth_skip",
         Count,
-        "Clients that sent no name of an ensemble, or for which any name is right (scheme `ensemble`)",
+        "Clients whose ensemble name was missing or not checked (scheme `ensemble`)",
         |view| view.stats.requests.ensemble_names_skipped.get(),
     ),
     no_counter("skip_learner_request_to_next_processor_count", ONE_WAY),
@@ -171,7 +171,7 @@ pub(super) static ROWS: &[Metric] = &[
     counter(
         "snapshot_rate_limited_count",
         Count,
-        "Snapshots that the admin server refused because they followed each other too fast",
+        "Snapshots that the admin server refused because of its rate limit",
         |view| view.stats.admin.snapshots_limited.get(),
     ),
     counter(
@@ -205,13 +205,13 @@ pub(super) static ROWS: &[Metric] = &[
     counter(
         "snapshot_error_count",
         Count,
-        "Failed snapshots of the admin server",
+        "Snapshot requests to the admin server that failed",
         |view| view.stats.admin.snapshots_failed.get(),
     ),
     counter(
         "connection_request_count",
         Count,
-        "Clients that requested a new or an earlier session",
+        "Requests to open or resume a session",
         |view| view.stats.connections.requests.get(),
     ),
     no_counter("response_packet_get_children_cache_misses", NO_CACHE),
@@ -224,7 +224,7 @@ pub(super) static ROWS: &[Metric] = &[
     counter(
         "restore_rate_limited_count",
         Count,
-        "Snapshots that the admin server refused because they followed each other too fast",
+        "Snapshots that the admin server refused because of its rate limit",
         |view| view.stats.admin.restores_limited.get(),
     ),
     no_counter("response_packet_get_children_cache_hits", NO_CACHE),

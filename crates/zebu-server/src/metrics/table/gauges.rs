@@ -31,7 +31,7 @@ pub(super) static ROWS: &[Metric] = &[
         "min_proposal_size",
         Bytes,
         Leader,
-        "Smallest proposal since this server leads; −1 before the first",
+        "Smallest proposal since this server became leader; −1 before the first",
         |view| some(view.proposals.min),
     ),
     gauge(
@@ -87,7 +87,7 @@ pub(super) static ROWS: &[Metric] = &[
         "max_proposal_size",
         Bytes,
         Leader,
-        "Largest proposal since this server leads; −1 before the first",
+        "Largest proposal since this server became leader; −1 before the first",
         |view| some(view.proposals.max),
     ),
     gauge(
@@ -101,7 +101,7 @@ pub(super) static ROWS: &[Metric] = &[
         "synced_followers",
         Count,
         Leader,
-        "Followers that are in step with this leader",
+        "Followers that are in sync with this leader",
         |view| some(view.load(|leader| &leader.synced_followers)),
     ),
     gauge(
@@ -114,21 +114,21 @@ pub(super) static ROWS: &[Metric] = &[
             Some(Number::Decimal(probability))
         },
     ),
-    gauge("watch_count", Count, All, "Watches of data and of children", |view| {
+    gauge("watch_count", Count, All, "Data watches and child watches", |view| {
         some(view.watches)
     }),
     gauge(
         "synced_non_voting_followers",
         Count,
         Leader,
-        "Followers in step that have no vote",
+        "Non-voting followers that are in sync",
         |view| some(view.load(|leader| &leader.synced_non_voting_followers)),
     ),
     gauge(
         "synced_observers",
         Count,
         Masters,
-        "Observers that are in step with this server",
+        "Observers that are in sync with this server",
         |view| some(view.load(|leader| &leader.synced_observers)),
     ),
     gauge(
@@ -180,7 +180,7 @@ pub(super) static ROWS: &[Metric] = &[
         "leader_uptime",
         Ms,
         Leader,
-        "Time for which this server leads",
+        "Time since this server became leader",
         |view| {
             let since_ms = view.load(|leader| &leader.since_ms);
             some(view.now_ms.saturating_sub(since_ms))

@@ -73,7 +73,7 @@ pub(super) static OTHER_RELEASES: &[Metric] = &[
     op!(
         "op_count_set_watches",
         SetWatches,
-        "Lists of watches that clients sent after they had connected again"
+        "Requests to restore watches after a reconnect"
     ),
     op!("op_count_sync", Sync, "`sync`"),
     op!("op_count_who_am_i", WhoAmI, "`whoAmI`"),
@@ -105,14 +105,14 @@ pub(super) static ZEBU: &[Metric] = &[
         "disk_free_bytes",
         Bytes,
         All,
-        "Free room for the data directories",
+        "Free disk space for the data directories",
         |view| view.shared.disk_room.free_bytes().map(Number::from),
     ),
     gauge(
         "disk_is_nearly_full",
         Count,
         All,
-        "1: so little room is left that this server accepts no writes; else 0",
+        "1 if this server refuses writes for lack of disk space; otherwise 0",
         |view| {
             view.shared.disk_room.free_bytes()?;
             Some(Number::from(u64::from(view.shared.disk_room.is_low())))
@@ -123,7 +123,7 @@ pub(super) static ZEBU: &[Metric] = &[
         ..row(
             "learner_queue_bytes",
             Bytes,
-            "By learner: data that waits to be sent to it",
+            "By learner: data waiting to be sent to it",
             Source::GaugeBy(queues),
         )
     },
@@ -135,7 +135,7 @@ pub(super) static ZEBU: &[Metric] = &[
     ),
     histogram(
         "zebu_read_latency_seconds",
-        "Time from receiving to answering a request that is no write",
+        "Time from receiving to answering a request other than a write",
         |view| Histogram::of_ms(&view.stats.read_latency),
     ),
     histogram(

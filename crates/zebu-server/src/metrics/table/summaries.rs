@@ -10,7 +10,7 @@ const NO_BATCHES: &str = "Reads and commits do not wait for each other in queues
 const ONE_THREAD: &str = "The thread that prepares a request also proposes it";
 const AT_ONCE: &str = "Commits are applied at once: see `commit_process_time`";
 const IN_PLACE: &str = "Requests are answered where they are carried out: see `readlatency` and `updatelatency`";
-const NOT_TIMED: &str = "Part of `prep_process_time`, without a clock of its own";
+const NOT_TIMED: &str = "Part of `prep_process_time`; not timed separately";
 
 /// Summaries without quantiles in `mntr`.
 pub(super) static SIMPLE: &[Metric] = &[
@@ -36,7 +36,7 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "connection_token_deficit",
         Count,
-        "Missing tokens of the connection throttle, at each new connection",
+        "Token deficit of the connection throttle, sampled at each new connection",
         |view| of(&view.stats.connections.token_deficit),
     ),
     no_summary("read_commit_proc_req_queued", NO_BATCHES),
@@ -53,13 +53,13 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "sync_processor_queue_size",
         Count,
-        "Transactions that wait when a flush of the log begins; the flush takes all of them",
+        "Transactions waiting when a log flush begins; the flush takes all of them",
         |view| of(&view.stats.log.txns),
     ),
     summary(
         "follower_sync_time",
         Ms,
-        "Time from connecting to the leader to being in step with it, as a follower",
+        "Time from connecting to the leader to being in sync with it, as a follower",
         |view| of(&view.stats.ensemble.follower_sync_ms),
     ),
     summary(
@@ -74,7 +74,7 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "inflight_snap_count",
         Count,
-        "Learners that are receiving the whole tree, whenever one begins or has finished",
+        "Learners that are receiving the whole tree; sampled when one starts or finishes",
         |view| of(&view.stats.ensemble.snapshots_in_flight),
     ),
     no_summary("reads_issued_from_session_queue", NO_SESSION_QUEUES),
@@ -144,7 +144,7 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "inflight_diff_count",
         Count,
-        "Learners that are receiving the transactions they lack, whenever one begins or has finished",
+        "Learners that are receiving the transactions they lack; sampled when one starts or finishes",
         |view| of(&view.stats.ensemble.diffs_in_flight),
     ),
     no_summary(
@@ -157,7 +157,7 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "commit_commit_proc_req_queued",
         Count,
-        "Committed transactions that wait when the node thread begins to apply them; it applies all of them",
+        "Committed transactions waiting when the node thread begins to apply them; it applies all of them",
         |view| of(&view.stats.node.applied),
     ),
     summary(
@@ -178,7 +178,7 @@ pub(super) static SIMPLE: &[Metric] = &[
     summary(
         "observer_sync_time",
         Ms,
-        "Time from connecting to the leader to being in step with it, as an observer",
+        "Time from connecting to the leader to being in sync with it, as an observer",
         |view| of(&view.stats.ensemble.observer_sync_ms),
     ),
     summary(
@@ -208,7 +208,7 @@ pub(super) static DETAILED: &[Metric] = &[
     detailed(
         "jvm_pause_time_ms",
         Ms,
-        "Times of 10 ms or more in which this process did not run although it had work to do",
+        "Pauses of 10 ms or more in which this process did not run although it had work to do",
         |view| of(&view.stats.node.pause_ms),
     ),
     no_detailed("close_session_prep_time", NOT_TIMED),
@@ -315,7 +315,7 @@ pub(super) static BY_LABEL: &[Metric] = &[
     row(
         "learner_handler_qp_size",
         Count,
-        "By learner: packets that still wait after this server has written to the learner",
+        "By learner: packets still queued after this server has written to the learner",
         Source::SummaryBy(|view| {
             let queues = &view.stats.ensemble.learner_queues;
             queues.read(|queue| (&queue.waiting).into())

@@ -444,7 +444,7 @@ async fn last_answer_is_used_while_the_responder_fails() {
 async fn revocation_lists_are_the_fallback_for_responders() {
     let mut setup = Setup::new();
     setup.client = setup.settings("client", None);
-    let refused = undecided("the certificate names no responder for HTTP");
+    let refused = undecided("the certificate names no HTTP responder");
     assert_eq!(setup.connect(&setup.server()).await, refused);
     let list = |name: &str| {
         let path = setup.dir.path().join(name);
@@ -468,7 +468,8 @@ async fn revocation_lists_are_the_fallback_for_responders() {
         ("authority", ""),
         (
             "another",
-            "nothing confirms that the certificate was not revoked (ocsp): the certificate names no responder for HTTP; there is no revocation list of the certificate's authority, or none yet (crl)",
+            "nothing confirms that the certificate was not revoked (ocsp): the certificate names no HTTP responder; \
+             there is no revocation list of the certificate's authority, or none yet (crl)",
         ),
     ] {
         let settings = TlsSettings {
