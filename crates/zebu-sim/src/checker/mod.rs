@@ -372,8 +372,8 @@ impl Checker {
     }
 
     /// Checks a server's claim that a session has expired. The claim is valid if the session is closed, or if the
-    /// leader of `epoch` has decided to close it. A `closeSession` proposed in a later epoch also counts, but an
-    /// earlier leader's decision does not.
+    /// leader of `epoch` has decided to close it. `epoch` must be the newest epoch; an earlier leader's decision does
+    /// not count.
     ///
     /// The leader need not wait for `closeSession` to be committed, because any new request would be ordered after that
     /// transaction. If the transaction is never committed, for example because the leader fails, the session stays open

@@ -143,7 +143,7 @@ impl World {
                 Ok(())
             } else {
                 let what = format!(
-                    "list {} comes into force behind list {} (I10)",
+                    "list {} took effect after list {} (I10)",
                     config.version, newest.version
                 );
                 Err(self.violation(what))

@@ -374,7 +374,7 @@ impl World {
             // prevented its removal.
             let lost = next.map(|next| next.version).filter(|next| *next > committed.version);
             if let Some(lost) = lost.filter(|lost| !self.configs.contains(lost)) {
-                return Err(self.violation(format!("server {sid} counts on list {lost}, which was lost (I10)")));
+                return Err(self.violation(format!("server {sid} relies on list {lost}, which was lost (I10)")));
             }
             let Some(process) = &self.servers[index].process else {
                 continue;

@@ -1,6 +1,6 @@
 //! Scenarios with elections, partitions, and servers that are slow or fail.
 
-use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan};
+use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan, Report};
 
 use crate::{holds, plan, with_seeds, write};
 
@@ -94,6 +94,8 @@ fn ensemble_tolerates_a_slow_follower() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
+        let syncs = |report: Report| report.diffs + report.truncations + report.snapshots;
+        let syncs_before = syncs(ensemble.report());
         for _ in 0..3 {
             ensemble.pause((leader + 1) % 3, 2500);
             for _ in 0..30 {
@@ -101,6 +103,7 @@ fn ensemble_tolerates_a_slow_follower() {
                 ensemble.run_for(100)?;
             }
         }
+        assert!(syncs(ensemble.report()) > syncs_before, "the follower had to rejoin");
         assert_eq!(ensemble.leader()?, leader, "the others do not notice");
         assert_eq!(ensemble.acknowledged(), 90);
         ensemble.recover().map(|_| ())

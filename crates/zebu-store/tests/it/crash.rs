@@ -253,26 +253,27 @@ fn truncated_transactions_never_mix_with_the_new_history() {
 #[test]
 fn a_power_failure_during_a_large_batch_leaves_a_valid_log() {
     let large = |zxid| txn(zxid, 200_000);
-    let append = |disk: &SimDisk| {
+    let append = |disk: &SimDisk, flushed: &mut i64| {
         let store = Store::open(Arc::new(disk.clone()), options())?;
         let mut writer = store.log_writer(Zxid(0));
         for zxid in 1..=20 {
             writer.append(Zxid(zxid), &large(zxid))?;
             if zxid == 3 {
                 writer.flush()?;
+                *flushed = zxid;
             }
         }
         writer.flush()
     };
     let whole = SimDisk::new(0);
-    append(&whole).unwrap();
+    append(&whole, &mut 0).unwrap();
     for operation in 0..whole.operations() {
         for seed in 0..6 {
             let disk = SimDisk::new(seed);
             disk.fail_at(operation, Fault::Crash);
-            append(&disk).unwrap_err();
+            let mut flushed = 0;
+            append(&disk, &mut flushed).unwrap_err();
             disk.restart();
-            // The fault may have occurred before or after the first flush returned, so any prefix of the log is valid.
             let trusting = StoreOptions {
                 trust_empty: true,
                 ..options()
@@ -281,8 +282,7 @@ fn a_power_failure_during_a_large_batch_leaves_a_valid_log() {
             let (seen, recovered) = recover(&store).unwrap_or_else(|error| panic!("{operation}, {seed}: {error}"));
             assert_eq!(seen.zxids(), (1..=recovered.last_zxid.0).collect::<Vec<_>>());
             assert!(seen.txns.iter().all(|(zxid, body)| *body == large(zxid.0)));
-            let last_operation = operation + 1 == whole.operations();
-            assert!(!last_operation || recovered.last_zxid.0 >= 3);
+            assert!(recovered.last_zxid.0 >= flushed, "{operation}, {seed}");
         }
     }
 }
