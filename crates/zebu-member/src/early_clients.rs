@@ -12,7 +12,7 @@ use zebu_proto::Millis;
 
 /// How long clients are kept waiting after the server loses its leader. If there is still no leader by then, the server
 /// disconnects them so that they try other servers.
-const PATIENCE_MS: u64 = 1000;
+const WAIT_MS_MAX: u64 = 1000;
 
 /// Clients that connected while there was no leader. They wait until a leader is found, and are disconnected if that
 /// takes too long.
@@ -26,14 +26,14 @@ impl<C: Connection> EarlyClients<C> {
     pub(crate) const fn new(now: Millis) -> Self {
         Self {
             waiting: BTreeMap::new(),
-            until: now.plus(PATIENCE_MS),
+            until: now.plus(WAIT_MS_MAX),
         }
     }
 
-    /// Called when the server loses its leader. For the next `PATIENCE_MS` milliseconds, new clients may wait for the
+    /// Called when the server loses its leader. For the next `WAIT_MS_MAX` milliseconds, new clients may wait for the
     /// election to finish instead of being disconnected.
     pub(crate) const fn leader_lost(&mut self, now: Millis) {
-        self.until = now.plus(PATIENCE_MS);
+        self.until = now.plus(WAIT_MS_MAX);
     }
 
     /// Returns the time at which the waiting clients must be disconnected. `None` if no client is waiting.

@@ -81,7 +81,7 @@ impl<O: Outside> Member<O> {
         }
         out.note(Event::Proposed(&proposals));
         let reconfig = self.node.take_reconfig();
-        self.tell_peer(out, |peer, now, effects| {
+        self.notify_peer(out, |peer, now, effects| {
             for proposal in proposals {
                 match reconfig.clone().filter(|config| config.version.0 == proposal.zxid.0) {
                     Some(config) => peer.propose_reconfig(proposal, config, now, effects),
@@ -102,7 +102,7 @@ impl<O: Outside> Member<O> {
         let id = SyncId(leading.next_sync);
         leading.next_sync += 1;
         leading.syncs.push_back((id, asker));
-        self.tell_peer(out, |peer, _, effects| peer.sync(id, effects))
+        self.notify_peer(out, |peer, _, effects| peer.sync(id, effects))
     }
 
     fn synced(&mut self, out: &mut O, id: SyncId) {
@@ -164,9 +164,14 @@ impl<O: Outside> Member<O> {
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
-    pub fn learner_said(&mut self, out: &mut O, id: LearnerId, said: &[LearnerMessage<Bytes>]) -> Result<(), Stopped> {
+    pub fn receive_from_learner(
+        &mut self,
+        out: &mut O,
+        id: LearnerId,
+        messages: &[LearnerMessage<Bytes>],
+    ) -> Result<(), Stopped> {
         let is_ack = |message: &LearnerMessage<Bytes>| matches!(message, LearnerMessage::Ack { .. });
-        for run in said.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
+        for run in messages.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
             // Stop if handling an earlier message closed the connection to this learner.
             if !self.peer.has_learner(id) {
                 return Ok(());
@@ -179,11 +184,13 @@ impl<O: Outside> Member<O> {
                     // Source: `LearnerHandler.run`.
                     self.refuse_learner(out, id, "the learner has a newer configuration in force")?;
                 }
-                [message] if self.peer.as_observer_master().is_some() => self.observer_said(out, id, message)?,
+                [message] if self.peer.as_observer_master().is_some() => {
+                    self.receive_from_observer(out, id, message)?
+                }
                 [message] => self.learner_asked(out, id, message)?,
                 run => self.ask_peer(out, |peer, now, effects| {
                     for message in run {
-                        peer.learner_said(id, message, now, effects);
+                        peer.receive_from_learner(id, message, now, effects);
                     }
                 })?,
             }
@@ -204,14 +211,16 @@ impl<O: Outside> Member<O> {
             LearnerMessage::FollowerInfo { .. }
             | LearnerMessage::ObserverInfo { .. }
             | LearnerMessage::AckEpoch { .. }
-            | LearnerMessage::Ack { .. } => {
-                self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects))
-            }
+            | LearnerMessage::Ack { .. } => self.ask_peer(out, |peer, now, effects| {
+                peer.receive_from_learner(id, message, now, effects)
+            }),
             LearnerMessage::Ping { sessions, .. } => {
                 for touch in sessions {
-                    self.node.learner_heard_of(touch.session, now);
+                    self.node.active_on_learner(touch.session, now);
                 }
-                self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects))
+                self.ask_peer(out, |peer, now, effects| {
+                    peer.receive_from_learner(id, message, now, effects)
+                })
             }
             // Disconnect a learner that sends a client's request before it has caught up with the leader, or while this
             // server is not actively leading.

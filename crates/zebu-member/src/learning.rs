@@ -27,7 +27,7 @@ pub(crate) struct Learning<R> {
     pub(crate) asked: Asked,
     /// Sessions that this follower's observers have reported as active, with their timeouts in milliseconds. They have
     /// not been reported to the leader yet.
-    pub(crate) heard_by_observers: BTreeMap<SessionId, i32>,
+    pub(crate) active_on_observers: BTreeMap<SessionId, i32>,
     /// The data needed to save a tree received from the leader. It is kept until the tree is on disk.
     received: Option<R>,
 }
@@ -37,7 +37,7 @@ impl<R> Learning<R> {
         Self {
             connection,
             asked: Asked::new(),
-            heard_by_observers: BTreeMap::new(),
+            active_on_observers: BTreeMap::new(),
             received: None,
         }
     }
@@ -93,15 +93,15 @@ impl<O: Outside> Member<O> {
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
-    pub fn leader_said(
+    pub fn receive_from_leader(
         &mut self,
         out: &mut O,
         connection: u64,
-        said: Vec<LeaderMessage<Bytes>>,
+        messages: Vec<LeaderMessage<Bytes>>,
     ) -> Result<(), Stopped> {
         // Pass consecutive proposals and commits to the replication state machine (`Peer`) in one batch.
-        let mut run = Vec::with_capacity(said.len());
-        for message in said {
+        let mut run = Vec::with_capacity(messages.len());
+        for message in messages {
             let config = config_text(&message);
             match message {
                 LeaderMessage::Proposal { .. } | LeaderMessage::Commit { .. } | LeaderMessage::Inform { .. }
@@ -132,7 +132,7 @@ impl<O: Outside> Member<O> {
         }
         self.ask_peer(out, |peer, now, effects| {
             for message in run {
-                peer.leader_said(message, None, now, effects);
+                peer.receive_from_leader(message, None, now, effects);
             }
         })
     }
@@ -161,7 +161,7 @@ impl<O: Outside> Member<O> {
         let config = config.filter(|_| self.peer.members().is_dynamic());
         match config.map(|text| self.read_config(&text)).transpose() {
             Ok(config) => self.ask_peer(out, |peer, now, effects| {
-                peer.leader_said(message, config, now, effects);
+                peer.receive_from_leader(message, config, now, effects);
             }),
             Err(error) => {
                 out.note(Event::UnreadableConfig {
@@ -311,15 +311,15 @@ impl<O: Outside> Member<O> {
     /// Returns the sessions whose clients were active on this server or its observers since the last ping.
     fn active_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
         let now = out.host().mono();
-        let heard_of = self.node.heard_of(now);
-        let mut sessions: Vec<SessionTouch> = heard_of
+        let active_sessions = self.node.active_sessions(now);
+        let mut sessions: Vec<SessionTouch> = active_sessions
             .map(|(session, timeout_ms)| SessionTouch {
                 session,
                 timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
             })
             .collect();
         if let Duty::Learning(learning) = &mut self.duty {
-            let by_observers = core::mem::take(&mut learning.heard_by_observers).into_iter();
+            let by_observers = core::mem::take(&mut learning.active_on_observers).into_iter();
             sessions.extend(by_observers.map(|(session, timeout_ms)| SessionTouch { session, timeout_ms }));
         }
         sessions

@@ -27,7 +27,7 @@ pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 /// Minimum time, in milliseconds, before a leader whose disk is still nearly full tries again to hand over its
 /// leadership. If it was re-elected after the first attempt, trying again at once would not help: either the other
 /// servers cannot form a quorum without it, or their disks are full too.
-const MAKE_WAY_INTERVAL_MS: u64 = 10 * 60 * 1000;
+const HANDOVER_RETRY_MS: u64 = 10 * 60 * 1000;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
 const LAST_ANSWERS_MS_MAX: u64 = 1000;
@@ -49,7 +49,7 @@ pub struct MemberConfig {
     /// observers on this port.
     pub observer_master_port: Option<u16>,
     /// How long an observer tries to connect to followers before falling back to the leader, in milliseconds.
-    pub master_patience_ms: u64,
+    pub master_timeout_ms: u64,
     /// `observer.electionDelayMs`.
     pub observer_election_delay_ms: u64,
     /// `observer.reconnectDelayMs`.
@@ -94,9 +94,9 @@ pub struct Member<O: Outside> {
     /// Set while the server is shutting down. The server takes no part in elections during shutdown.
     pub(crate) ending: Option<Ending>,
     /// Whether any client has connected, disconnected or sent a request since the last call to `Member::turn`.
-    hears_clients: bool,
+    had_client_input: bool,
     /// Time at which this server last handed over its leadership because its disk was nearly full.
-    pub(crate) made_way_at: Option<Millis>,
+    pub(crate) handed_over_at: Option<Millis>,
     punctuality: Punctuality,
     #[cfg(feature = "faults")]
     fault: Option<Fault>,
@@ -146,8 +146,8 @@ impl<O: Outside> Member<O> {
             master: Master::default(),
             connections: 0,
             ending: None,
-            hears_clients: false,
-            made_way_at: None,
+            had_client_input: false,
+            handed_over_at: None,
             punctuality: Punctuality::default(),
             config,
             #[cfg(feature = "faults")]
@@ -261,7 +261,7 @@ impl<O: Outside> Member<O> {
 
     /// Handles a client's request for a session.
     pub fn connect(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect, now: Now) {
-        self.hears_clients = true;
+        self.had_client_input = true;
         let node = &mut self.node;
         let is_served = out.host().read(|replica, outputs| {
             if replica.is_serving() {
@@ -277,7 +277,7 @@ impl<O: Outside> Member<O> {
 
     /// Passes requests from a client with an established session to [`Node::requests`].
     pub fn requests(&mut self, out: &mut O, requests: &ClientRequests, now: Now) {
-        self.hears_clients = true;
+        self.had_client_input = true;
         let node = &mut self.node;
         let abandoned = out.host().read(|replica, _| node.requests(replica, requests, now));
         out.host().abandoned(abandoned);
@@ -285,7 +285,7 @@ impl<O: Outside> Member<O> {
 
     /// Handles a closed client connection.
     pub fn disconnected(&mut self, out: &mut O, conn: ConnId) {
-        self.hears_clients = true;
+        self.had_client_input = true;
         self.early_clients.remove(conn);
         let abandoned = self.node.disconnected(conn);
         out.host().abandoned(abandoned);
@@ -341,10 +341,10 @@ impl<O: Outside> Member<O> {
         message: &ElectionMessage<impl AsRef<[u8]>>,
     ) -> Result<(), Stopped> {
         if let Some(config) = self.newer_config(out, from, message.config.as_ref().map(AsRef::as_ref)) {
-            self.ask_peer(out, |peer, now, effects| peer.config_heard(config, now, effects))?;
+            self.ask_peer(out, |peer, now, effects| peer.config_reported(config, now, effects))?;
         }
         if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
-            self.ask_peer(out, |peer, now, effects| peer.change_heard(&change, now, effects))?;
+            self.ask_peer(out, |peer, now, effects| peer.change_reported(&change, now, effects))?;
         }
         // A voter that has stopped leading or following does not answer election notifications until it starts the next
         // election. Its answer would report its old role, so other servers might vote for the old leader again.
@@ -370,13 +370,15 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles a decision from the oracle (`oraclePath`) by passing it to [`Peer::oracle_said`]. The oracle is an
+    /// Handles a decision from the oracle (`oraclePath`) by passing it to [`Peer::oracle_answered`]. The oracle is an
     /// external tie-breaker that lets one server of a two-server ensemble lead alone.
     ///
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
-    pub fn oracle_said(&mut self, out: &mut O, may_lead_alone: bool) -> Result<(), Stopped> {
-        self.ask_peer(out, |peer, now, effects| peer.oracle_said(may_lead_alone, now, effects))
+    pub fn oracle_answered(&mut self, out: &mut O, may_lead_alone: bool) -> Result<(), Stopped> {
+        self.ask_peer(out, |peer, now, effects| {
+            peer.oracle_answered(may_lead_alone, now, effects)
+        })
     }
 
     fn notify(&self, out: &mut O, outgoing: &Outgoing) {
@@ -501,11 +503,11 @@ impl<O: Outside> Member<O> {
         if !self.has(Fault::ProposesLate) {
             self.propose(out)?;
         }
-        self.tell_peer(out, act)
+        self.notify_peer(out, act)
     }
 
     /// Like [`Member::ask_peer`], but does not propose pending transactions first.
-    pub(crate) fn tell_peer(
+    pub(crate) fn notify_peer(
         &mut self,
         out: &mut O,
         act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>),
@@ -519,7 +521,7 @@ impl<O: Outside> Member<O> {
 
     /// Passes an event to the replication state machine (`Peer`), but only queues the actions that it requests. Use
     /// this while performing an earlier action, for example to report that an epoch has been saved. The loop in
-    /// `tell_peer` then performs the new actions after those already queued.
+    /// `notify_peer` then performs the new actions after those already queued.
     pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
@@ -571,20 +573,20 @@ impl<O: Outside> Member<O> {
             self.node.refuse_writes(false);
             // Reset the rate limit on leadership handovers. If the disk fills up again, the leader should hand over at
             // once, because the other servers may have gained free space since the last attempt.
-            self.made_way_at = None;
+            self.handed_over_at = None;
             return Ok(());
         }
         let now = out.host().mono();
         let leader = self.peer.as_leader();
         let has_follower = leader.is_some_and(|leader| leader.synced().any(|(_, is_observer)| !is_observer));
         let is_handing_over = leader.is_some_and(Leader::is_handing_over);
-        let made_way = self.made_way_at.is_some_and(|at| now.since(at) < MAKE_WAY_INTERVAL_MS);
-        let makes_way = has_follower && !made_way && self.node.role() == NodeRole::Leading;
+        let tried_recently = self.handed_over_at.is_some_and(|at| now.since(at) < HANDOVER_RETRY_MS);
+        let hands_over = has_follower && !tried_recently && self.node.role() == NodeRole::Leading;
         // Refuse writes because the disk is nearly full. Do not refuse them during a leadership handover, since the
         // next leader may have enough space.
-        self.node.refuse_writes(!is_handing_over && !makes_way);
-        if makes_way {
-            self.made_way_at = Some(now);
+        self.node.refuse_writes(!is_handing_over && !hands_over);
+        if hands_over {
+            self.handed_over_at = Some(now);
             self.ask_peer(out, Peer::hand_over)?;
         }
         Ok(())
@@ -601,7 +603,7 @@ impl<O: Outside> Member<O> {
         match self.role {
             MemberRole::Leader if self.peer.as_leader().is_some_and(Leader::is_handing_over) => Ok(()),
             MemberRole::Leader => self.ask_peer(out, Peer::hand_over),
-            MemberRole::Follower | MemberRole::Observer => self.tell_peer(out, |peer, _, effects| {
+            MemberRole::Follower | MemberRole::Observer => self.notify_peer(out, |peer, _, effects| {
                 peer.step_down("this server's disk is too slow for the ensemble's write rate", effects);
             }),
             MemberRole::Looking | MemberRole::ReadOnly => Ok(()),
@@ -640,11 +642,11 @@ impl<O: Outside> Member<O> {
     fn leave_leader(&mut self, now: Millis) {
         // Do not ignore the leader yet if clients have been active since the last `Member::turn`. More of their
         // requests may still be queued, and those requests may need a reply from the leader.
-        let hears_clients = core::mem::take(&mut self.hears_clients);
+        let had_client_input = core::mem::take(&mut self.had_client_input);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;
         };
-        let is_done = !hears_clients && !self.needs_others();
+        let is_done = !had_client_input && !self.needs_others();
         let has_left = matches!(self.duty, Duty::Learning(_)) && (is_done || now >= ending.leaves_by);
         self.ending = Some(Ending { has_left, ..ending });
     }

@@ -18,7 +18,7 @@ use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
     /// Handles a message from an observer attached to this follower.
-    pub(crate) fn observer_said(
+    pub(crate) fn receive_from_observer(
         &mut self,
         out: &mut O,
         id: LearnerId,
@@ -39,17 +39,21 @@ impl<O: Outside> Member<O> {
             | LearnerMessage::ObserverInfo { .. }
             | LearnerMessage::AckEpoch { .. }
             | LearnerMessage::Ack { .. } => {
-                return self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects));
+                return self.ask_peer(out, |peer, now, effects| {
+                    peer.receive_from_learner(id, message, now, effects)
+                });
             }
             LearnerMessage::Ping { sessions, .. } => {
                 // Record the observer's active sessions; they are reported in this follower's next reply to the
                 // leader's ping. Ignore unknown sessions, so that observers cannot fill this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
                     if node.sessions().handle(*session).is_some() {
-                        learning.heard_by_observers.insert(*session, *timeout_ms);
+                        learning.active_on_observers.insert(*session, *timeout_ms);
                     }
                 }
-                return self.ask_peer(out, |peer, now, effects| peer.learner_said(id, message, now, effects));
+                return self.ask_peer(out, |peer, now, effects| {
+                    peer.receive_from_learner(id, message, now, effects)
+                });
             }
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_synced => {
                 return self.refuse_learner(out, id, "the learner sent a request out of turn");

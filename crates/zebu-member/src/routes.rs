@@ -59,7 +59,7 @@ impl<O: Outside> Member<O> {
         });
         // Fall back to the leader if there is no follower to try, or if none has accepted this observer for a long
         // time. The delay keeps observers from adding load to the leader during a brief follower outage.
-        if routes.is_empty() || now.since(since) >= self.config.master_patience_ms {
+        if routes.is_empty() || now.since(since) >= self.config.master_timeout_ms {
             routes.extend(leader_route(members, leader));
         }
         routes

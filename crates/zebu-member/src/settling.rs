@@ -14,8 +14,8 @@ const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
 /// Minimum time, in milliseconds, before a server with a nearly full disk hands over its leadership again after a
 /// successful handover. A handover is successful if the server becomes a follower. After a failed handover, the server
-/// waits for the longer `MAKE_WAY_INTERVAL_MS`.
-const MAKE_WAY_AGAIN_MS: u64 = 60 * 1000;
+/// waits for the longer `HANDOVER_RETRY_MS`.
+const NEXT_HANDOVER_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
 #[derive(Debug, Default)]
@@ -57,10 +57,10 @@ impl<O: Outside> Member<O> {
             out.host().mono().plus(delay_ms)
         });
         let now = out.host().mono();
-        if role == MemberRole::Follower && self.made_way_at.is_some_and(|at| now.since(at) >= MAKE_WAY_AGAIN_MS) {
+        if role == MemberRole::Follower && self.handed_over_at.is_some_and(|at| now.since(at) >= NEXT_HANDOVER_MS) {
             // This server gave up its leadership earlier because its disk was nearly full. It then became a follower,
             // so the handover worked. Clear the cooldown so that it can hand over again if it is re-elected.
-            self.made_way_at = None;
+            self.handed_over_at = None;
         }
         self.duty = Duty::Settling(Settling {
             must_reload,

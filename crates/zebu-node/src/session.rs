@@ -82,7 +82,7 @@ pub struct SessionTracker {
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
     /// Time of the last call to [`SessionTracker::next_expired`].
-    looked_at: Option<Millis>,
+    checked_at: Option<Millis>,
 }
 
 struct Tracked {
@@ -98,7 +98,7 @@ impl SessionTracker {
             tick_ms: tick_ms.max(1),
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
-            looked_at: None,
+            checked_at: None,
         }
     }
 
@@ -185,7 +185,7 @@ impl SessionTracker {
         budget: &mut usize,
         is_waiting: impl Fn(SessionId) -> bool,
     ) -> Option<Expired> {
-        self.forgive_own_delay(now);
+        self.extend_after_stall(now);
         while *budget > 0
             && let Some(mut first) = self.buckets.first_entry()
             && *first.key() <= now.0
@@ -231,13 +231,13 @@ impl SessionTracker {
     /// this call, a long gap between calls to [`SessionTracker::next_expired`] is taken to mean that the whole process
     /// was paused, and every session gets extra time.
     pub(crate) fn were_served(&mut self, ms: u64) {
-        self.looked_at = self.looked_at.map(|at| at.plus(ms));
+        self.checked_at = self.checked_at.map(|at| at.plus(ms));
     }
 
     /// Postpones the expiry of all sessions if this server has stalled, because it could not see client activity during
     /// the stall. (Java ZooKeeper instead closes the overdue sessions as soon as it resumes.)
-    fn forgive_own_delay(&mut self, now: Millis) {
-        let before = self.looked_at.replace(now).unwrap_or(now);
+    fn extend_after_stall(&mut self, now: Millis) {
+        let before = self.checked_at.replace(now).unwrap_or(now);
         let since_ms = now.since(before);
         if since_ms < self.tick_ms + self.tick_ms / 2 {
             return;

@@ -112,7 +112,7 @@ impl Acceptor {
     /// Source: `NIOServerCnxnFactory.reconfigure`.
     async fn move_port(&self, old: tokio::net::TcpListener, mut wanted: Listen) -> tokio::net::TcpListener {
         let mut old = Some(old);
-        let mut is_told = false;
+        let mut is_logged = false;
         loop {
             let bound = listeners::bind(wanted, self.shared.config.client_port_listen_backlog)
                 .and_then(|listener| Ok(tokio::net::TcpListener::from_std(listener)?));
@@ -124,15 +124,15 @@ impl Acceptor {
                 // The old listening socket may be in the way, because a port cannot be bound on the wildcard address
                 // and a specific address at the same time. Close the old socket and retry.
                 Err(_) if old.take().is_some() => continue,
-                Err(error) if !is_told => {
+                Err(error) if !is_logged => {
                     tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");
-                    is_told = true;
+                    is_logged = true;
                 }
                 Err(_) => {}
             }
             tokio::select! {
                 () = tokio::time::sleep(CLIENT_PORT_AGAIN) => {}
-                newer = self.shared.new_client_port.wait() => (wanted, is_told) = (newer, false),
+                newer = self.shared.new_client_port.wait() => (wanted, is_logged) = (newer, false),
             }
         }
     }

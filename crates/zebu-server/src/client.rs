@@ -149,7 +149,7 @@ impl Client {
                 return Box::pin(self.drain()).await;
             }
             let is_blocked = self.write();
-            if flow == Flow::Wait && !is_blocked && self.incoming.may_go_on() {
+            if flow == Flow::Wait && !is_blocked && self.incoming.may_continue() {
                 // Request processing was paused because too much output was pending, and that output has now been sent.
                 // Before resuming, let the other connections on this thread run.
                 tokio::task::yield_now().await;
@@ -341,7 +341,7 @@ impl Incoming {
 
     /// Returns whether a paused connection can resume processing requests. It can if the client has read enough of its
     /// pending replies, or if the connection paused only to let other connections run.
-    fn may_go_on(&self) -> bool {
+    fn may_continue(&self) -> bool {
         self.conn.is_choked.load(Ordering::Acquire) && self.shared.limits.may_answer(self.conn.outbox.len())
     }
 

@@ -17,7 +17,7 @@ use crate::words::{self, Word};
 
 /// If loading the data at startup takes longer than this, the server starts turning new connections away. Most servers
 /// load faster, so their clients just wait briefly.
-const PATIENCE: Duration = Duration::from_millis(100);
+const REFUSE_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a new connection may stay open without sending anything while the server loads its data.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -64,7 +64,7 @@ impl ClientPorts {
         let turn_away = || {
             let mut silent = VecDeque::new();
             while !is_loaded.load(Ordering::Acquire) {
-                thread::park_timeout(PATIENCE);
+                thread::park_timeout(REFUSE_AFTER);
                 if is_loaded.load(Ordering::Acquire) {
                     return;
                 }

@@ -55,7 +55,7 @@ pub(crate) struct Conn {
     /// yet. See [`Conn::awaits_session_until`].
     awaits_session_until: AtomicU64,
     /// Total bytes written to the socket as of the last periodic check for stalled clients.
-    looked_at: AtomicU64,
+    written_at_last_check: AtomicU64,
     /// Whether the last periodic check for stalled clients found that output was pending but the client had read almost
     /// none of it.
     had_stalled: AtomicBool,
@@ -125,7 +125,7 @@ impl Conn {
             has_no_output: AtomicBool::new(false),
             awaits_session_since: AtomicU64::new(0),
             awaits_session_until: AtomicU64::new(0),
-            looked_at: AtomicU64::new(0),
+            written_at_last_check: AtomicU64::new(0),
             had_stalled: AtomicBool::new(false),
             awaits_room: AtomicBool::new(false),
             reserved: AtomicUsize::new(0),
@@ -199,7 +199,7 @@ impl Conn {
     /// once per check.
     pub(crate) fn progress(&self) -> Progress {
         let written = self.outbox.written();
-        let bytes = written - self.looked_at.swap(written, Ordering::Relaxed);
+        let bytes = written - self.written_at_last_check.swap(written, Ordering::Relaxed);
         let has_stalled = bytes < PROGRESS_BYTES_MIN && self.outbox.len() as u64 > PROGRESS_BYTES_MIN;
         let had_stalled = self.had_stalled.swap(has_stalled, Ordering::Relaxed);
         Progress {

@@ -340,7 +340,7 @@ impl Turn<'_> {
         let mut sizes = Collected::default();
         let mut last = None;
         let mut flow = Flow::Read;
-        let mut gives_way = false;
+        let mut yields = false;
         let mut is_unfinished = false;
         loop {
             let Held { replica, queue } = &mut held;
@@ -407,7 +407,7 @@ impl Turn<'_> {
                 break;
             }
             if is_costly(frame.op) || is_long_list {
-                gives_way = true;
+                yields = true;
                 break;
             }
             match self.next(&bytes[used..]) {
@@ -465,7 +465,7 @@ impl Turn<'_> {
         if self.state.waits_for_room.is_some() {
             flow = Flow::Wait;
         }
-        if gives_way || is_unfinished {
+        if yields || is_unfinished {
             // Release the lock, so that writers can continue, and let other connections on this thread run.
             self.conn.is_choked.store(true, Ordering::Release);
             flow = Flow::Wait;

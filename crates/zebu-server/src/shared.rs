@@ -333,15 +333,15 @@ impl Shared {
     /// clean.
     fn finish(&self, result: Result<(), Fatal>) {
         self.end.send_if_modified(|end| {
-            let says_more = match end {
+            let is_more_important = match end {
                 None => true,
                 Some(Ok(())) => result.is_err(),
                 Some(Err(_)) => false,
             };
-            if says_more {
+            if is_more_important {
                 *end = Some(result);
             }
-            says_more
+            is_more_important
         });
         self.is_stopping.store(true, Ordering::Release);
         self.queue.push(NodeEvent::Stop);

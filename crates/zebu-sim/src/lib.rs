@@ -373,7 +373,7 @@ pub struct Report {
     pub recovery_ms: u64,
     /// Time it took for a server with free disk space to become the leader after some disks became nearly full, in
     /// virtual milliseconds.
-    pub way_ms: u64,
+    pub handover_ms: u64,
 }
 
 impl Report {
@@ -404,7 +404,7 @@ impl Report {
         self.expirations += other.expirations;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
-        self.way_ms = self.way_ms.max(other.way_ms);
+        self.handover_ms = self.handover_ms.max(other.handover_ms);
     }
 }
 

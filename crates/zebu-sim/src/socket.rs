@@ -67,7 +67,7 @@ impl Socket {
 
 /// Output to a client.
 #[derive(Clone, Debug)]
-pub(crate) enum Told {
+pub(crate) enum ToClient {
     /// Encoded frames: responses that refuse a session, replies to requests, and watch events.
     Bytes(Vec<u8>),
     /// The session is established.
@@ -79,7 +79,7 @@ pub(crate) enum Told {
 /// A server's output to all its clients, in order.
 #[derive(Default)]
 pub(crate) struct Outbox {
-    told: VecDeque<(ConnId, Option<Epoch>, Told)>,
+    to_client: VecDeque<(ConnId, Option<Epoch>, ToClient)>,
     pub(crate) now: Millis,
     /// The epoch in which the server is serving clients.
     pub(crate) epoch: Option<Epoch>,
@@ -95,18 +95,18 @@ impl Outbox {
         }
     }
 
-    fn tell(&mut self, conn: ConnId, told: Told) {
-        self.told.push_back((conn, self.epoch, told));
+    fn queue(&mut self, conn: ConnId, to_client: ToClient) {
+        self.to_client.push_back((conn, self.epoch, to_client));
     }
 
     /// Closes a connection. Output that was already sent on it is still delivered.
     pub(crate) fn end(&mut self, conn: ConnId) {
-        self.tell(conn, Told::Closed);
+        self.queue(conn, ToClient::Closed);
     }
 
     /// Removes and returns the oldest output, with the epoch in which the server sent it.
-    pub(crate) fn pop(&mut self) -> Option<(ConnId, Option<Epoch>, Told)> {
-        self.told.pop_front()
+    pub(crate) fn pop(&mut self) -> Option<(ConnId, Option<Epoch>, ToClient)> {
+        self.to_client.pop_front()
     }
 
     /// Sends frames on a connection.
@@ -115,7 +115,7 @@ impl Outbox {
         while let Some(chunk) = rope.take_chunk() {
             bytes.extend_from_slice(chunk.as_ref());
         }
-        self.tell(conn, Told::Bytes(bytes));
+        self.queue(conn, ToClient::Bytes(bytes));
     }
 }
 
@@ -150,11 +150,11 @@ impl Outputs<Socket> for Outbox {
 
     fn established(&mut self, conn: &Socket, session: &Arc<SessionHandle>, response: &ConnectResponse) {
         *conn.0.session.borrow_mut() = Some(session.clone());
-        self.tell(conn.id(), Told::Established(*response));
+        self.queue(conn.id(), ToClient::Established(*response));
     }
 
     fn close(&mut self, conn: &Socket, _: Close) {
-        self.tell(conn.id(), Told::Closed);
+        self.queue(conn.id(), ToClient::Closed);
     }
 }
 

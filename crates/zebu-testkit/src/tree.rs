@@ -11,7 +11,7 @@ use crate::client::{Acl, Answer, Op, Session, Stat};
 /// Session timeout. The session cannot expire while the tree is being read, because requests are sent back to back.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Reply timeout. An idle server replies much sooner.
-const PATIENCE: Duration = Duration::from_secs(20);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node that holds the ensemble configuration. Its Stat is left out of comparisons because it can differ between
 /// servers: until the first reconfiguration, the Stat contains each server's own start time.
@@ -43,7 +43,7 @@ pub type Tree = BTreeMap<String, Node>;
 /// # Errors
 /// If the server does not reply, or a node is deleted while the tree is being read.
 pub fn read(address: SocketAddr) -> io::Result<Tree> {
-    let mut session = Session::open_within(address, SESSION_TIMEOUT_MS, PATIENCE)?;
+    let mut session = Session::open_within(address, SESSION_TIMEOUT_MS, REPLY_TIMEOUT)?;
     session.must(&Op::Sync("/".to_owned()))?;
     let mut tree = Tree::new();
     let mut level = vec!["/".to_owned()];

@@ -77,13 +77,13 @@ pub(crate) fn check(
         .ok_or(Flaw::Unsuitable)?;
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).map_err(|_| Flaw::Unsuitable)?;
     check_dates(&certificate, now)?;
-    if !is_signed_well(&certificate) || !may_be_used(&certificate, role, is_ordinary) {
+    if !has_accepted_signature(&certificate) || !may_be_used(&certificate, role, is_ordinary) {
         return Err(Flaw::Unsuitable);
     }
     let authorities = parsed(authorities);
     let mut intermediates = parsed(&intermediates[..intermediates.len().min(INTERMEDIATES_MAX)]);
     intermediates
-        .retain(|issuer| check_dates(issuer, now).is_ok() && is_signed_well(issuer) && may_issue_below(issuer));
+        .retain(|issuer| check_dates(issuer, now).is_ok() && has_accepted_signature(issuer) && may_issue_below(issuer));
     // Search breadth-first for a chain to a trusted CA. The queue holds partial chains whose top certificate still
     // needs an issuer. Each intermediate certificate is visited only once, because a breadth-first search finds the
     // shortest chain to it first.
@@ -172,7 +172,7 @@ fn check_dates(certificate: &X509Certificate<'_>, now: ASN1Time) -> Result<(), F
     }
 }
 
-fn is_signed_well(certificate: &X509Certificate<'_>) -> bool {
+fn has_accepted_signature(certificate: &X509Certificate<'_>) -> bool {
     let weak = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA];
     certificate.signature_algorithm == certificate.signature && !weak.contains(&certificate.signature.algorithm)
 }

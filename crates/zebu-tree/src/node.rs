@@ -79,7 +79,7 @@ impl Nodes {
         let mut family = alloc::vec![0_u64; (self.end() - top).div_ceil(BITS) as usize];
         family[0] = 1;
         let mut count = 0;
-        for (slot, parent) in self.slots.parents_behind(top) {
+        for (slot, parent) in self.slots.parents_after(top) {
             if parent < top {
                 continue;
             }
@@ -448,7 +448,7 @@ impl Slots {
     }
 
     /// Iterates over all nodes stored after slot `top`. Yields the slot of each node and the slot of its parent.
-    fn parents_behind(&self, top: Slot) -> impl Iterator<Item = (Slot, Slot)> + '_ {
+    fn parents_after(&self, top: Slot) -> impl Iterator<Item = (Slot, Slot)> + '_ {
         let (chunk, within) = (top as usize / CHUNK, top as usize % CHUNK + 1);
         let first = self.chunks[chunk].get(within..).unwrap_or_default();
         let others = self.chunks[chunk + 1..].iter().flatten();

@@ -364,7 +364,7 @@ impl Election {
     }
 
     /// Records the oracle's decision in a two-server ensemble: whether this server may lead without the other one.
-    pub(crate) fn oracle_said(&mut self, may_lead_alone: bool, now: Millis) -> Option<Decision> {
+    pub(crate) fn oracle_answered(&mut self, may_lead_alone: bool, now: Millis) -> Option<Decision> {
         self.oracle = Some(may_lead_alone);
         self.count(now)
     }
@@ -415,15 +415,15 @@ impl Election {
                 if notification.round < self.round {
                     self.answer_once(from, notification, out);
                 }
-                self.hear_voter(from, notification, now, out)
+                self.on_voter_notification(from, notification, now, out)
             }
-            PeerState::Following | PeerState::Leading => self.hear_member(from, notification),
+            PeerState::Following | PeerState::Leading => self.on_member_notification(from, notification),
             PeerState::Observing => None,
         }
     }
 
     /// Handles a notification from a voter that is also looking for a leader.
-    fn hear_voter(
+    fn on_voter_notification(
         &mut self,
         from: Sid,
         notification: &Notification,
@@ -480,7 +480,7 @@ impl Election {
     }
 
     /// Handles a notification from a server that has a leader.
-    fn hear_member(&mut self, from: Sid, notification: &Notification) -> Option<Decision> {
+    fn on_member_notification(&mut self, from: Sid, notification: &Notification) -> Option<Decision> {
         let leader = notification.vote.leader;
         if !self.members.is_known_voter(leader) {
             return None;

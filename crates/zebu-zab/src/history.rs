@@ -238,8 +238,8 @@ impl LogPart {
     /// Chooses how to synchronize a learner whose last zxid is `peer`, given the first batch read from the log for that
     /// learner. Chooses DIFF if the batch continues the learner's history, and a snapshot otherwise.
     pub(crate) fn plan(&self, peer: Zxid) -> SyncPlan {
-        let first_behind = self.entries.first().map(|entry| entry.zxid);
-        if !self.is_whole() || self.before > peer || first_behind.is_none_or(|first| first <= peer) {
+        let first_in_batch = self.entries.first().map(|entry| entry.zxid);
+        if !self.is_whole() || self.before > peer || first_in_batch.is_none_or(|first| first <= peer) {
             return SyncPlan::Snapshot;
         }
         if self.before == peer || peer.counter() == 0 {

@@ -108,7 +108,7 @@ pub struct Learner {
     own: OwnHistory,
     epoch: Epoch,
     stage: Stage,
-    heard_at: Millis,
+    received_at: Millis,
     history: RecentHistory,
     /// Whether the tree came from the leader and is not on disk yet.
     is_snapshot_pending: bool,
@@ -159,7 +159,7 @@ impl Learner {
             own,
             epoch: own.accepted_epoch,
             stage: Stage::Connecting,
-            heard_at: now,
+            received_at: now,
             last: history.last(),
             history_end: history.last(),
             committed: history.last(),
@@ -229,7 +229,7 @@ impl Learner {
     /// When to next call [`Learner::tick`].
     #[must_use]
     pub(crate) fn deadline(&self) -> Millis {
-        self.heard_at.plus(self.silence_ms_max()).plus(1)
+        self.received_at.plus(self.silence_ms_max()).plus(1)
     }
 
     fn silence_ms_max(&self) -> u64 {
@@ -254,7 +254,7 @@ impl Learner {
 
     /// Ends the role if the leader has been silent for too long.
     pub(crate) fn tick(&mut self, now: Millis, out: &mut Effects) {
-        if now.since(self.heard_at) > self.silence_ms_max() {
+        if now.since(self.received_at) > self.silence_ms_max() {
             self.leave("the leader was silent for too long", out);
         }
     }
@@ -277,7 +277,7 @@ impl Learner {
         if self.stage != Stage::Connecting {
             return;
         }
-        self.heard_at = now;
+        self.received_at = now;
         self.stage = Stage::Introduced;
         let info = LearnerInfo::new(self.me, config);
         let message = LearnerMessage::info(self.is_observer, self.own.accepted_epoch, info);
@@ -292,7 +292,7 @@ impl Learner {
         now: Millis,
         out: &mut Effects,
     ) {
-        self.heard_at = now;
+        self.received_at = now;
         let changes = message.transaction().filter(|(zxid, _)| *zxid > self.last);
         if let (Some((zxid, _)), Some(config)) = (changes, &config) {
             self.reconfigs.push_back(Reconfig {
@@ -414,7 +414,7 @@ impl Learner {
         if self.stage != Stage::Truncating {
             return;
         }
-        self.heard_at = now;
+        self.received_at = now;
         self.history.truncate(last);
         if self.history.last() != last {
             self.history.restart(last);
@@ -436,14 +436,14 @@ impl Learner {
     /// the whole transfer may take longer than `initLimit`.
     pub(crate) fn tree_comes(&mut self, now: Millis) {
         if self.stage == Stage::Loading {
-            self.heard_at = now;
+            self.received_at = now;
         }
     }
 
     /// Reports that the leader's tree, as of `zxid`, has replaced the tree in memory.
     pub(crate) fn snapshot_loaded(&mut self, zxid: Zxid, now: Millis) {
         if self.stage == Stage::Loading {
-            self.heard_at = now;
+            self.received_at = now;
             self.history.restart(zxid);
             self.begin_at(zxid);
             self.stage = Stage::Syncing;
@@ -562,8 +562,8 @@ impl Learner {
             return;
         };
         let change = Zxid(config.version.0);
-        let is_under_way = change.epoch() == self.epoch && change.counter() != 0 && change > self.committed;
-        if !is_under_way {
+        let is_in_progress = change.epoch() == self.epoch && change.counter() != 0 && change > self.committed;
+        if !is_in_progress {
             let mut own = self.reconfigs.iter().filter(|own| own.config.version == config.version);
             let leader = own.next().and_then(|own| own.leader);
             out.push(RoleOutput::ConfigCommitted { config, leader });
@@ -651,7 +651,7 @@ impl Learner {
         let Stage::SavingCurrent(epoch) = self.stage else {
             return;
         };
-        self.heard_at = now;
+        self.received_at = now;
         self.own.current_epoch = epoch;
         if self.flushed < self.history_end {
             return self.log_history(out);

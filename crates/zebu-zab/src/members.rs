@@ -16,7 +16,7 @@ pub struct Members {
     /// A newer configuration that this server knows only from other servers' reports. It is kept so that this server
     /// can follow a leader elected under it. This configuration plays no part in the quorum for decisions such as
     /// committing a transaction.
-    heard: Option<Arc<QuorumConfig>>,
+    reported: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
 }
@@ -28,7 +28,7 @@ impl Members {
         Self {
             committed,
             last_seen: None,
-            heard: None,
+            reported: None,
             is_dynamic: false,
         }
     }
@@ -40,7 +40,7 @@ impl Members {
         let mut members = Self {
             committed,
             last_seen: None,
-            heard: None,
+            reported: None,
             is_dynamic: true,
         };
         if let Some(last_seen) = last_seen {
@@ -68,14 +68,14 @@ impl Members {
 
     /// Records a configuration change reported by another server. The change may still be uncommitted. Returns whether
     /// the change is new to this server.
-    pub fn hear(&mut self, config: &Arc<QuorumConfig>) -> bool {
+    pub fn record_reported(&mut self, config: &Arc<QuorumConfig>) -> bool {
         let known = self
-            .heard
+            .reported
             .as_ref()
-            .map_or(self.committed.version, |heard| heard.version);
+            .map_or(self.committed.version, |reported| reported.version);
         let is_news = config.version > known && config.version > self.last_seen().version;
         if is_news {
-            self.heard = Some(config.clone());
+            self.reported = Some(config.clone());
         }
         is_news
     }
@@ -83,7 +83,7 @@ impl Members {
     /// Returns all configurations that this server knows: the committed one, the last proposed one, and a newer one
     /// reported by other servers.
     pub fn known(&self) -> impl Iterator<Item = &Arc<QuorumConfig>> {
-        self.configs().chain(&self.heard)
+        self.configs().chain(&self.reported)
     }
 
     /// Returns whether a server is a voter in any known configuration.
@@ -133,7 +133,7 @@ impl Members {
             return None;
         }
         let before = core::mem::replace(&mut self.committed, config);
-        self.heard = None;
+        self.reported = None;
         self.last_seen = self
             .last_seen
             .take()

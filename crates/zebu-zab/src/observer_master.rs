@@ -157,7 +157,7 @@ impl ObserverMaster {
         let observer = Observer {
             sid: None,
             stage: Stage::Connected,
-            deadline: now.plus(self.patience_ms(Stage::Connected)),
+            deadline: now.plus(self.timeout_ms(Stage::Connected)),
             pings: 0,
             catch_up: None,
         };
@@ -458,14 +458,14 @@ impl ObserverMaster {
 
     /// Records how far an observer has progressed in connecting and synchronizing, and restarts its timeout.
     fn set_stage(&mut self, id: LearnerId, stage: Stage, now: Millis) {
-        let deadline = now.plus(self.patience_ms(stage));
+        let deadline = now.plus(self.timeout_ms(stage));
         if let Some(observer) = self.observers.get_mut(&id) {
             observer.stage = stage;
             observer.deadline = deadline;
         }
     }
 
-    const fn patience_ms(&self, stage: Stage) -> u64 {
+    const fn timeout_ms(&self, stage: Stage) -> u64 {
         match stage {
             Stage::Synced => self.times.sync_ms(),
             Stage::Connected | Stage::Informed | Stage::Ahead { .. } | Stage::CatchingUp | Stage::Syncing => {

@@ -330,10 +330,12 @@ impl Peer {
     /// Reports whether the oracle of a two-server ensemble (`oraclePath`) lets this server lead and commit without the
     /// other voter. Call this before the first election and whenever the oracle's decision changes. Has no effect
     /// unless there are exactly two voters.
-    pub fn oracle_said(&mut self, may_lead_alone: bool, now: Millis, out: &mut Effects) {
+    pub fn oracle_answered(&mut self, may_lead_alone: bool, now: Millis, out: &mut Effects) {
         self.may_lead_alone = may_lead_alone;
-        self.lead(out, |leader, _| leader.oracle_said(may_lead_alone));
-        self.elect(now, out, |election, now, _| election.oracle_said(may_lead_alone, now));
+        self.lead(out, |leader, _| leader.oracle_answered(may_lead_alone));
+        self.elect(now, out, |election, now, _| {
+            election.oracle_answered(may_lead_alone, now)
+        });
     }
 
     // The disk.
@@ -419,7 +421,13 @@ impl Peer {
     }
 
     /// Reports a message from a learner.
-    pub fn learner_said(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis, out: &mut Effects) {
+    pub fn receive_from_learner(
+        &mut self,
+        id: LearnerId,
+        message: &LearnerMessage<Bytes>,
+        now: Millis,
+        out: &mut Effects,
+    ) {
         self.lead(out, |leader, effects| leader.receive(id, message, now, effects));
         self.serve_observers(out, |observers, follower, effects| {
             observers.receive(id, message, follower, now, effects)
@@ -616,7 +624,7 @@ impl Peer {
 
     /// Reports a message from the leader. `config` is the configuration carried by the message, if any. `NEWLEADER` and
     /// reconfiguration transactions carry one.
-    pub fn leader_said(
+    pub fn receive_from_leader(
         &mut self,
         message: LeaderMessage<Bytes>,
         config: Option<Arc<QuorumConfig>>,

@@ -145,8 +145,8 @@ fn call(line: &str) -> Result<Option<Call>> {
     };
     let result = result.split(' ').next().unwrap_or_default();
     // A non-blocking `connect` returns `EINPROGRESS` while it is still connecting. Count such a call as successful.
-    let is_under_way = name == "connect" && line.ends_with("(Operation now in progress)");
-    let Some(result) = result.parse().ok().filter(|result| *result >= 0 || is_under_way) else {
+    let is_in_progress = name == "connect" && line.ends_with("(Operation now in progress)");
+    let Some(result) = result.parse().ok().filter(|result| *result >= 0 || is_in_progress) else {
         return Ok(None);
     };
     let mut plain = String::new();

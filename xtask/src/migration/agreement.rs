@@ -249,7 +249,7 @@ pub(super) fn settle(ensemble: &Ensemble) -> Result<()> {
         if zxids.iter().all(Option::is_some) && applied.all(|zxid| Some(zxid) == first) {
             return Ok(());
         }
-        anyhow::ensure!(Instant::now() < deadline, "the members do not come to rest: {zxids:?}");
+        anyhow::ensure!(Instant::now() < deadline, "the members do not converge: {zxids:?}");
         thread::sleep(POLL);
     }
 }

@@ -224,7 +224,7 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .filter(|(_, effect)| effect.gap > limit)
         .map(|(step, effect)| {
             format!(
-                "{}: no write for {:?}; when a Java server among its like stopped leading it was {election:?}",
+                "{}: no write for {:?}; when a Java server among Java servers stopped leading it was {election:?}",
                 step.what, effect.gap
             )
         })

@@ -24,7 +24,7 @@ const FLUSHES_MAX: usize = 200;
 /// Time limit for measuring flush latency. No new flush is started after this time.
 const MEASURING_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before treating the disk as hung.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HUNG_AFTER: Duration = Duration::from_secs(10);
 
 /// Warning threshold for the median flush time. With slower flushes, a client that waits for each reply gets fewer than
 /// 100 writes per second.
@@ -103,13 +103,13 @@ fn newest_snapshot(directory: &Path) -> u64 {
 
 fn flushes(directory: &Path, findings: &mut Findings) {
     let name = directory.display();
-    match within(PATIENCE, {
+    match within(HUNG_AFTER, {
         let directory = directory.to_owned();
         move || measure(&directory)
     }) {
         None => findings.problem(
             AREA,
-            format!("{name}: a small file was not written within {} s", PATIENCE.as_secs()),
+            format!("{name}: a small file was not written within {} s", HUNG_AFTER.as_secs()),
             "the disk is stuck or overloaded, and a server there cannot answer writes; check the kernel's log",
         ),
         Some(Err(error)) => findings.note(
@@ -191,6 +191,6 @@ mod tests {
     fn stuck_measurement_times_out() {
         let (_hold, wait) = mpsc::channel::<()>();
         assert_eq!(within(Duration::from_millis(1), move || wait.recv().is_ok()), None);
-        assert_eq!(within(PATIENCE, || 7), Some(7));
+        assert_eq!(within(HUNG_AFTER, || 7), Some(7));
     }
 }

@@ -81,7 +81,7 @@ impl Status {
         // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
         // still correct.
         let _ = io::stdout().write_all(text.as_bytes());
-        match report.is_well() {
+        match report.is_healthy() {
             true => ExitCode::SUCCESS,
             false => ExitCode::FAILURE,
         }

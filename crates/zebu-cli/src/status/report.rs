@@ -51,7 +51,7 @@ impl Report {
     }
 
     /// Returns whether no problems were found.
-    pub(crate) fn is_well(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.verdict.problems.is_empty()
     }
 
@@ -88,7 +88,7 @@ impl Report {
         for problem in &self.verdict.problems {
             let _ = writeln!(text, "problem: {problem}");
         }
-        if self.is_well() {
+        if self.is_healthy() {
             text.push_str(match self.verdict.is_partial {
                 true => "all queried servers are well\n",
                 false => "all is well\n",
@@ -146,7 +146,7 @@ impl Report {
             json!({ "id": sid.0, "role": member.role.name(), "client": client })
         });
         let document = json!({
-            "ok": self.is_well(),
+            "ok": self.is_healthy(),
             "servers": servers,
             "list": {
                 "version": self.list.version.to_string(),

@@ -256,7 +256,7 @@ fn table_and_json_show_the_same_result() {
     seen[0] = refusing(1, &Refusal::NotServing);
     seen[2] = serving(3, Mode::Follower, 198);
     let report = Report::new(list(), seen, Some(Zxid(EPOCH + 200)));
-    assert!(!report.is_well());
+    assert!(!report.is_healthy());
     let expected = "\
 SERVER    ID  MODE         VERSION     EPOCH  ZXID         SYNCED  DIGEST                CONNECTIONS  OUTSTANDING  SIZE     LAG
 zk1:2181  1   not serving  -           -      -            -       -                     -            -            -        -

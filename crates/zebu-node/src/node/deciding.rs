@@ -262,7 +262,7 @@ impl<C: Connection> Node<C> {
     }
 
     /// Records a learner's report that a session's client was active.
-    pub fn learner_heard_of(&self, session: SessionId, now: Now) {
+    pub fn active_on_learner(&self, session: SessionId, now: Now) {
         if let Some(handle) = self.common.clients.sessions.handle(session) {
             handle.touch(now.mono);
         }

@@ -79,7 +79,7 @@ pub(super) struct Learning<C> {
     /// observer has asked to revalidate are tracked.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
-    heard_since: Millis,
+    reported_until: Millis,
     /// Sessions to include in the next activity report to the leader, even though their clients have disconnected.
     /// These clients were active after the previous report. Each entry includes the session timeout in milliseconds.
     departed: Vec<(SessionId, u64)>,
@@ -98,7 +98,7 @@ impl<C: Connection> Learning<C> {
             left_behind: BTreeMap::new(),
             revalidating: Revalidations::new(),
             owners: BTreeMap::new(),
-            heard_since: Millis(0),
+            reported_until: Millis(0),
             departed: Vec::new(),
             seen_at: now,
         }
@@ -217,7 +217,7 @@ impl<C: Connection> Learning<C> {
         let Some(handle) = sessions.handle(client.conn.session()) else {
             return;
         };
-        if handle.touched() >= self.heard_since || !client.queue.is_empty() {
+        if handle.touched() >= self.reported_until || !client.queue.is_empty() {
             self.departed.push((handle.id(), handle.timeout_ms()));
         }
     }
@@ -284,9 +284,9 @@ impl<C: Connection> Learning<C> {
     /// Otherwise returns the time of the previous report, and a (session, timeout) pair for each client that has been
     /// active since then but is no longer connected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
-        let is_due = now.since(self.heard_since) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
+        let is_due = now.since(self.reported_until) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
-            let since = core::mem::replace(&mut self.heard_since, now);
+            let since = core::mem::replace(&mut self.reported_until, now);
             (since, core::mem::take(&mut self.departed))
         })
     }
@@ -381,7 +381,7 @@ impl<C: Connection> Node<C> {
     /// Finding these sessions requires a scan of all clients, and pings can be frequent: the leader sends one every
     /// half tick, plus one per sync. The result is therefore empty until a fraction of a tick has passed since the last
     /// report.
-    pub fn heard_of(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
+    pub fn active_sessions(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         let tick_ms = self.common.config.tick_ms;
         let report = self
             .duty

@@ -180,7 +180,7 @@ pub(super) struct RecentlyEndedSessions {
     /// Minimum time to remember an ended session, so that late writes from its client can be refused. This equals the
     /// maximum session timeout, because a live client contacts its server at least that often.
     kept_ms: u64,
-    lately: BTreeSet<SessionId>,
+    recent: BTreeSet<SessionId>,
     before: BTreeSet<SessionId>,
     next: Millis,
 }
@@ -189,23 +189,23 @@ impl RecentlyEndedSessions {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
             kept_ms: u64::try_from(config.session_timeout_ms_max).unwrap_or(0),
-            lately: BTreeSet::new(),
+            recent: BTreeSet::new(),
             before: BTreeSet::new(),
             next: Millis(0),
         }
     }
 
     pub(super) fn add(&mut self, session: SessionId) {
-        self.lately.insert(session);
+        self.recent.insert(session);
     }
 
     pub(super) fn contains(&self, session: SessionId) -> bool {
-        self.lately.contains(&session) || self.before.contains(&session)
+        self.recent.contains(&session) || self.before.contains(&session)
     }
 
     fn forget(&mut self, now: Millis) {
         if now >= self.next {
-            self.before = core::mem::take(&mut self.lately);
+            self.before = core::mem::take(&mut self.recent);
             self.next = now.plus(self.kept_ms);
         }
     }

@@ -225,30 +225,30 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     let client = members.client(0);
     let learner = &mut members.learners[0];
     assert_eq!(
-        learner.node.heard_of(learner.now.mono).count(),
+        learner.node.active_sessions(learner.now.mono).count(),
         1,
         "the client has just connected"
     );
     learner.pass(3000);
     assert_eq!(
-        learner.node.heard_of(learner.now.mono).count(),
+        learner.node.active_sessions(learner.now.mono).count(),
         1,
         "the client connected after the last report"
     );
     learner.pass(3000);
-    assert_eq!(learner.node.heard_of(learner.now.mono).count(), 0);
+    assert_eq!(learner.node.active_sessions(learner.now.mono).count(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
     // The leader may ping frequently, so the learner must not scan all of its clients for activity on every ping.
     let now = learner.now.mono;
-    assert_eq!(learner.node.heard_of(now.plus(TICK_MS / 8 - 1)).count(), 0);
-    let heard: Vec<_> = learner.node.heard_of(now.plus(TICK_MS / 8)).collect();
+    assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 8 - 1)).count(), 0);
+    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 8)).collect();
     assert_eq!(heard, [(client.session(), 4000)]);
     members.leader.pass(3000);
     members
         .leader
         .node
-        .learner_heard_of(client.session(), members.leader.now);
+        .active_on_learner(client.session(), members.leader.now);
     assert_eq!(members.tick_after(4000), 0);
     assert_eq!(members.tick_after(TICK_MS), 1);
 }

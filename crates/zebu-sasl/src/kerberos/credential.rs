@@ -114,7 +114,7 @@ impl Credential {
             }
             granting = next;
         }
-        Err(KerberosError::NoWay {
+        Err(KerberosError::NoRealmPath {
             from: self.client.realm.clone(),
             to: server.realm.clone(),
         })

@@ -152,7 +152,7 @@ pub(crate) enum KerberosError {
     },
     /// There is no cross-realm trust between the client's realm and the service's.
     #[error("the KDCs give clients of {from} no ticket for the realm {to}")]
-    NoWay {
+    NoRealmPath {
         /// The client's realm.
         from: String,
         /// The service's realm.

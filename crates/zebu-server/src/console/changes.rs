@@ -18,7 +18,7 @@ use super::{Answer, Console, Refusal, nodes};
 use crate::shared::Shared;
 
 /// Time limit for a change, including the time that an ensemble needs to open a session.
-const PATIENCE: Duration = Duration::from_secs(8);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Create modes.
 const PERSISTENT: i32 = 0;
 const SEQUENTIAL: i32 = 2;
@@ -50,7 +50,7 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Cal
         let _ = client.call(OpCode::CloseSession, |_| {}).await;
         result
     };
-    let reply = timeout(PATIENCE, perform)
+    let reply = timeout(CHANGE_TIMEOUT, perform)
         .await
         .map_err(|_late| Refusal::unknown_outcome())??;
     let made = match change {

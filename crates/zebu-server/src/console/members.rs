@@ -25,7 +25,7 @@ use crate::shared::Shared;
 /// Minimum time between queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;
 /// Time limit for each member's reply.
-const PATIENCE: Duration = Duration::from_millis(700);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum reply length. A normal reply to `srvr` is about 200 bytes.
 const ANSWER_BYTES_MAX: u64 = 4096;
 /// Maximum number of members to query.
@@ -184,8 +184,8 @@ fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid
 }
 
 async fn ask(shared: &Shared, place: HostPort) -> Known {
-    let answer = timeout(PATIENCE, async {
-        let found = shared.names.find(std::slice::from_ref(&place), PATIENCE).await;
+    let answer = timeout(REPLY_TIMEOUT, async {
+        let found = shared.names.find(std::slice::from_ref(&place), REPLY_TIMEOUT).await;
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for (_, addresses) in found {
             match send(&addresses?).await {

@@ -44,7 +44,7 @@ impl SocketOptions {
 
 /// Timeouts for establishing a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Patience {
+pub(super) struct DialTimeouts {
     /// How long to wait for an address to accept or refuse the connection.
     pub(super) answer: Duration,
     /// How long to keep retrying an address that refuses the connection.
@@ -67,7 +67,7 @@ pub(super) async fn connect(
     places: Vec<Place>,
     prepare: impl Fn(&TcpSocket) -> io::Result<()> + Clone + Send + 'static,
     protection: &Arc<Protection>,
-    patience: Patience,
+    timeouts: DialTimeouts,
 ) -> Result<Dialled, String> {
     let mut failures = Vec::new();
     let mut found = Vec::new();
@@ -84,7 +84,7 @@ pub(super) async fn connect(
         let protection = protection.clone();
         async move {
             clock::pause_exactly(pause).await;
-            let connected = timeout(patience.answer, connecting).await;
+            let connected = timeout(timeouts.answer, connecting).await;
             let connected = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(socket) => protection.connect(socket, &place, address).await,
                 Err(error) => Err(error),
@@ -106,7 +106,7 @@ pub(super) async fn connect(
                 Some(Ok((place, address, _, Ok(transport)))) => return Ok(Dialled { place, address, transport }),
                 // Schedule a retry for the failed address right away. Do not wait for the attempts on the other
                 // addresses, which may never get a response.
-                Some(Ok((place, address, pause, Err(error)))) if may_pass(&error) && since.elapsed() < patience.again => {
+                Some(Ok((place, address, pause, Err(error)))) if may_pass(&error) && since.elapsed() < timeouts.again => {
                     attempts.spawn(attempt(place, address, (pause * 2).clamp(AGAIN_AFTER, AGAIN_AFTER_MAX)));
                 }
                 Some(Ok((place, address, _, Err(error)))) => failures.push(format!("{place} ({}): {error}", address.ip())),
@@ -149,7 +149,7 @@ pub(super) mod tests {
     use crate::links::names::Names;
 
     const LONG: Duration = Duration::from_secs(20);
-    const ONCE: Patience = Patience {
+    const ONCE: DialTimeouts = DialTimeouts {
         answer: LONG,
         again: Duration::ZERO,
     };
@@ -215,7 +215,7 @@ pub(super) mod tests {
         let address = SocketAddr::new(late.host.parse().unwrap(), late.port);
         let (silent, _open) = firewalled();
         let silent = SocketAddr::new(silent.host.parse().unwrap(), silent.port);
-        let patience = Patience {
+        let timeouts = DialTimeouts {
             answer: LONG,
             again: LONG,
         };
@@ -234,7 +234,7 @@ pub(super) mod tests {
         };
         let places = vec![(late, Ok(vec![address, silent]))];
         let protection = Arc::default();
-        let (connected, _listener) = tokio::join!(connect(places, prepare, &protection, patience), opening);
+        let (connected, _listener) = tokio::join!(connect(places, prepare, &protection, timeouts), opening);
         assert_eq!(connected.ok().unwrap().address, address);
     }
 

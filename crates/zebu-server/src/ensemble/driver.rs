@@ -136,7 +136,7 @@ impl EnsembleDriver {
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
             PeerEvent::Election(event) => return self.handle_election(event),
-            PeerEvent::OracleSaid { may_lead_alone } => member.oracle_said(out, may_lead_alone)?,
+            PeerEvent::OracleAnswer { may_lead_alone } => member.oracle_answered(out, may_lead_alone)?,
             PeerEvent::PortFailed { port } if port == out.port_number => member.port_failed(out)?,
             PeerEvent::LearnerConnected { port, id, link } if port == out.port_number => {
                 out.links.learners.insert(id, link);
@@ -144,15 +144,19 @@ impl EnsembleDriver {
                 publish(member, out);
             }
             PeerEvent::PortFailed { .. } | PeerEvent::LearnerConnected { .. } => {}
-            PeerEvent::LearnerSaid { id, said, unhandled } => {
+            PeerEvent::LearnerMessages {
+                id,
+                messages,
+                unhandled,
+            } => {
                 let was_synced = member.peer().is_synced(id);
-                if said
+                if messages
                     .iter()
                     .any(|message| matches!(message, LearnerMessage::Request { .. }))
                 {
                     out.links.learners.note_request(id, out.host.replies.now);
                 }
-                member.learner_said(out, id, &said)?;
+                member.receive_from_learner(out, id, &messages)?;
                 drop(unhandled);
                 if !was_synced {
                     publish(member, out);
@@ -171,9 +175,9 @@ impl EnsembleDriver {
                 }
                 member.leader_connected(out, connection, sid)?;
             }
-            PeerEvent::LeaderSaid {
+            PeerEvent::LeaderMessages {
                 connection,
-                said,
+                messages,
                 unhandled,
             } => {
                 // If the leader has disconnected and this batch of messages is over a tick old, discard the batch and
@@ -184,7 +188,7 @@ impl EnsembleDriver {
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
                 }
-                member.leader_said(out, connection, said)?;
+                member.receive_from_leader(out, connection, messages)?;
                 drop(unhandled);
             }
             PeerEvent::TreeReceived { connection, tree } => {

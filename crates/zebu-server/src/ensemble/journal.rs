@@ -4,7 +4,7 @@ use zebu_member::{Event, MemberRole};
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{LEADER_LOST, Peer, RETIRED};
 
-use super::unserved::{self, Told, Unserved};
+use super::unserved::{self, OutageReport, Unserved};
 use crate::report::ids;
 use crate::shared::{ServerRole, Shared};
 
@@ -30,7 +30,7 @@ impl Journal {
     /// Returns when [`Journal::report_unserved`] should next log that this server is not serving clients. Returns
     /// `None` if it is serving them.
     pub(super) fn deadline(&self) -> Option<Millis> {
-        self.unserved.as_ref().map(Unserved::tell_at)
+        self.unserved.as_ref().map(Unserved::log_at)
     }
 
     pub(super) fn note(&mut self, shared: &Shared, event: &Event<'_>) {
@@ -115,11 +115,11 @@ impl Journal {
 
     /// Logs why this server is not serving clients, once the outage has lasted unusually long.
     pub(super) fn report_unserved(&mut self, shared: &Shared, peer: &Peer) {
-        let told = self
+        let outage = self
             .unserved
             .as_mut()
-            .and_then(|unserved| unserved.tell(shared.clock.mono()));
-        let Some(Told { since_ms, is_fault }) = told else {
+            .and_then(|unserved| unserved.due_report(shared.clock.mono()));
+        let Some(OutageReport { since_ms, is_fault }) = outage else {
             return;
         };
         if let Some(epoch) = peer.older_leader() {

@@ -17,7 +17,7 @@ use zebu_proto::snapshot::END_MARK;
 use zebu_proto::{Sid, Zxid};
 use zebu_tree::Loader;
 
-use super::dial::{self, Dialled, Patience};
+use super::dial::{self, DialTimeouts, Dialled};
 use super::protection::Protection;
 use super::quorum_port::{invalid, is_closed};
 use crate::Config;
@@ -36,7 +36,7 @@ use crate::thread::guarded;
 ///
 /// These limits are much shorter than Java ZooKeeper's default, `initLimit`. Most operators make `initLimit` long
 /// enough to transfer a large tree, and a learner would waste all that time if the leader's machine is down.
-const PATIENCE: Patience = Patience {
+const TIMEOUTS: DialTimeouts = DialTimeouts {
     answer: Duration::from_millis(1500),
     again: Duration::from_millis(1500),
 };
@@ -53,14 +53,14 @@ const READ_BYTES: usize = 128 << 10;
 /// Returns the time limits for connecting to one of the servers in `routes`. With a single server, the connect timeout
 /// is `connectToLearnerMasterLimit`, if set; `initLimit` still limits the overall wait. An observer that has several
 /// servers to choose from waits only briefly for each.
-fn patience(config: &Config, routes: &[Route]) -> Patience {
+fn timeouts(config: &Config, routes: &[Route]) -> DialTimeouts {
     let limit = config.ensemble.connect_to_learner_master_limit_ticks;
     match limit.filter(|_| routes.len() == 1) {
-        Some(ticks) => Patience {
+        Some(ticks) => DialTimeouts {
             answer: Duration::from_millis(u64::from(config.tick_time_ms) * u64::from(ticks.get())),
-            ..PATIENCE
+            ..TIMEOUTS
         },
-        None => PATIENCE,
+        None => TIMEOUTS,
     }
 }
 
@@ -129,9 +129,9 @@ impl Task {
         }
         let nodelay = self.shared.config.ensemble.connections.follower_nodelay;
         let prepare = move |socket: &TcpSocket| socket.set_nodelay(nodelay);
-        let patience = patience(&self.shared.config, routes);
+        let timeouts = timeouts(&self.shared.config, routes);
         let connected = tokio::select! {
-            connected = connect(routes, &self.shared.names, prepare, &self.protection, patience) => connected,
+            connected = connect(routes, &self.shared.names, prepare, &self.protection, timeouts) => connected,
             _ = closed.changed() => return,
         };
         let connection = self.connection;
@@ -142,7 +142,7 @@ impl Task {
                 // Delay reporting the failure, so that connection attempts are not repeated too quickly. Usually no
                 // delay is needed, because the failed attempt itself took long enough.
                 let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
-                return self.tell(PeerEvent::LeaderLost { connection });
+                return self.notify_node(PeerEvent::LeaderLost { connection });
             }
         };
         match self.serve(sid, dialled, &mut closed).await {
@@ -153,10 +153,10 @@ impl Task {
         if !self.is_answered.get() {
             let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
         }
-        self.tell(PeerEvent::LeaderLost { connection });
+        self.notify_node(PeerEvent::LeaderLost { connection });
     }
 
-    fn tell(&self, event: PeerEvent) {
+    fn notify_node(&self, event: PeerEvent) {
         self.shared.queue.push(NodeEvent::Peer(event));
     }
 
@@ -173,7 +173,7 @@ impl Task {
         }
         let link = Link::new(&transport, address)?;
         let (mut reading, writing) = tokio::io::split(transport);
-        self.tell(PeerEvent::LeaderConnected {
+        self.notify_node(PeerEvent::LeaderConnected {
             connection: self.connection,
             sid,
             link: link.clone(),
@@ -198,7 +198,7 @@ impl Task {
         buffer.extend_from_slice(already_received);
         loop {
             loop {
-                let mut said = Vec::new();
+                let mut messages = Vec::new();
                 let mut tree_at = None;
                 let before = buffer.len();
                 while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(invalid)? {
@@ -207,18 +207,18 @@ impl Task {
                     if let LeaderMessage::Snap { zxid } = &message {
                         tree_at = Some(*zxid);
                     }
-                    said.push(message);
+                    messages.push(message);
                     if tree_at.is_some() {
                         break;
                     }
                 }
-                if !said.is_empty() {
+                if !messages.is_empty() {
                     self.is_answered.set(true);
                     let unhandled = link.received(before - buffer.len());
-                    let (count, is_routine) = (said.len(), said.iter().all(is_broadcast));
-                    let event = PeerEvent::LeaderSaid {
+                    let (count, is_routine) = (messages.len(), messages.iter().all(is_broadcast));
+                    let event = PeerEvent::LeaderMessages {
                         connection: self.connection,
-                        said,
+                        messages,
                         unhandled,
                     };
                     // PROPOSAL, COMMIT and INFORM messages may be handled on this thread, which avoids waking the node
@@ -226,7 +226,7 @@ impl Task {
                     // often need slow disk I/O, which would keep this thread from reading from the leader.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
-                        false => self.tell(event),
+                        false => self.notify_node(event),
                     }
                 }
                 let Some(zxid) = tree_at else { break };
@@ -308,7 +308,7 @@ impl Task {
             );
         }
         let tree = Box::new(ReceivedTree { zxid, tree, writer });
-        self.tell(PeerEvent::TreeReceived {
+        self.notify_node(PeerEvent::TreeReceived {
             connection: self.connection,
             tree,
         });
@@ -326,7 +326,7 @@ async fn connect(
     names: &Arc<Names>,
     prepare: impl Fn(&TcpSocket) -> io::Result<()> + Clone + Send + 'static,
     protection: &Arc<Protection>,
-    patience: Patience,
+    timeouts: DialTimeouts,
 ) -> Result<(Sid, Dialled), String> {
     let places: Vec<HostPort> = routes.iter().flat_map(|route| route.addresses.clone()).collect();
     let mut since = None;
@@ -334,7 +334,7 @@ async fn connect(
         let found = names.find(&places, LOOK_UP).await;
         let since = *since.get_or_insert_with(Instant::now);
         let is_found = found.iter().any(|(_, addresses)| addresses.is_ok());
-        match dial::connect(found, prepare.clone(), protection, patience).await {
+        match dial::connect(found, prepare.clone(), protection, timeouts).await {
             Ok(dialled) => {
                 let route = routes.iter().find(|route| route.addresses.contains(&dialled.place));
                 let sid = route.map(|route| route.sid);
@@ -343,7 +343,7 @@ async fn connect(
                     None => Err(format!("{} is nobody's", dialled.place)),
                 };
             }
-            Err(error) if is_found || since.elapsed() >= patience.again => return Err(error),
+            Err(error) if is_found || since.elapsed() >= timeouts.again => return Err(error),
             Err(_) => tokio::time::sleep(LOOK_UP_AGAIN).await,
         }
     }
@@ -362,7 +362,7 @@ mod tests {
     use crate::ensemble::dial::tests::{firewalled, refusing};
 
     /// Connection timeouts with a retry period of zero, so each address is tried only once.
-    const ONCE: Patience = Patience {
+    const ONCE: DialTimeouts = DialTimeouts {
         answer: Duration::from_secs(20),
         again: Duration::ZERO,
     };
@@ -418,18 +418,18 @@ mod tests {
     fn the_leader_must_answer_within_connect_to_learner_master_limit() {
         let mut config = Config::for_test(Path::new("/"));
         let leader = [route(1, &[])];
-        assert_eq!(patience(&config, &leader).answer, PATIENCE.answer);
+        assert_eq!(timeouts(&config, &leader).answer, TIMEOUTS.answer);
         config.ensemble.connect_to_learner_master_limit_ticks = NonZeroU32::new(70);
-        assert_eq!(patience(&config, &leader).answer, Duration::from_secs(7));
+        assert_eq!(timeouts(&config, &leader).answer, Duration::from_secs(7));
         let masters = [route(1, &[]), route(2, &[])];
-        assert_eq!(patience(&config, &masters).answer, PATIENCE.answer);
+        assert_eq!(timeouts(&config, &masters).answer, TIMEOUTS.answer);
     }
 
     #[tokio::test]
     async fn connection_attempts_to_a_dead_leader_are_abandoned() {
         let gone = refusing();
         let routes = [route(1, std::slice::from_ref(&gone))];
-        let connected = connect(&routes, &Arc::default(), |_| Ok(()), &Arc::default(), PATIENCE).await;
+        let connected = connect(&routes, &Arc::default(), |_| Ok(()), &Arc::default(), TIMEOUTS).await;
         assert!(connected.err().unwrap().contains(&gone.to_string()));
     }
 }

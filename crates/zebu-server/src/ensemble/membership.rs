@@ -49,7 +49,7 @@ pub(super) fn follow_client_address(
 /// Moves the client port to `address`, unless it is already open there. This is a separate task, because resolving a
 /// host name would block the node thread for too long.
 async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address: HostPort) {
-    let mut is_told = false;
+    let mut is_logged = false;
     loop {
         let found = shared.names.find(std::slice::from_ref(&address), LOOK_UP).await;
         let error = {
@@ -73,9 +73,9 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
                 None => None,
             }
         };
-        if let Some(error) = error.filter(|_| !is_told) {
+        if let Some(error) = error.filter(|_| !is_logged) {
             tracing::error!(%error, %address, "cannot resolve the new address of the client port; keeping the old address and retrying every second");
-            is_told = true;
+            is_logged = true;
         }
         tokio::time::sleep(LOOK_UP_AGAIN).await;
     }

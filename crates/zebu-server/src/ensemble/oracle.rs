@@ -2,7 +2,7 @@
 //! one.
 //!
 //! A failure detector outside ZooKeeper determines which server has failed and writes the oracle file.
-//! [`zebu_zab::Peer::oracle_said`] decides how to react.
+//! [`zebu_zab::Peer::oracle_answered`] decides how to react.
 //!
 //! Source: `org.apache.zookeeper.server.quorum.flexible.QuorumOracleMaj`.
 
@@ -30,7 +30,7 @@ pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
             if last != Some(may_lead_alone) {
                 last = Some(may_lead_alone);
                 tracing::info!(may_lead_alone, file = %path.display(), "read the oracle's decision on whether this server may lead alone");
-                let event = PeerEvent::OracleSaid { may_lead_alone };
+                let event = PeerEvent::OracleAnswer { may_lead_alone };
                 shared.queue.push(NodeEvent::Peer(event));
             }
         };

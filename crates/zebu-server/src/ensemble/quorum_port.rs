@@ -102,7 +102,7 @@ impl Drop for Learner {
     fn drop(&mut self) {
         let Caller { listener, id, .. } = &self.caller;
         self.link.give_up();
-        listener.tell(PeerEvent::LearnerLost { id: *id });
+        listener.notify_node(PeerEvent::LearnerLost { id: *id });
     }
 }
 
@@ -133,7 +133,7 @@ impl QuorumPort {
             tokio::select! {
                 is_open = listener.clone().open(&places, &closed) => {
                     if !is_open {
-                        listener.tell(PeerEvent::PortFailed { port: number });
+                        listener.notify_node(PeerEvent::PortFailed { port: number });
                     }
                 }
                 _ = closing.changed() => {}
@@ -261,7 +261,7 @@ impl Listener {
         Ok((transport, certificate))
     }
 
-    fn tell(&self, event: PeerEvent) {
+    fn notify_node(&self, event: PeerEvent) {
         self.shared.queue.push(NodeEvent::Peer(event));
     }
 }
@@ -282,7 +282,7 @@ impl Caller {
             Ok(connected) => connected,
             Err(error) => return self.log_refusal(&error, &received),
         };
-        self.listener.tell(PeerEvent::LearnerConnected {
+        self.listener.notify_node(PeerEvent::LearnerConnected {
             port: self.listener.number,
             id: self.id,
             link: link.clone(),
@@ -392,7 +392,7 @@ impl Learner {
         // programs can use.
         let mut bytes_max = INTRODUCTION_BYTES_MAX;
         loop {
-            let mut said = Vec::new();
+            let mut messages = Vec::new();
             let (mut packets, mut requests) = (0, 0);
             let before = buffer.len();
             while let Some((packet, used)) = QuorumPacket::decode(buffer, bytes_max).map_err(invalid)? {
@@ -400,7 +400,7 @@ impl Learner {
                 buffer.advance(used);
                 packets += 1;
                 requests += u64::from(matches!(message, LearnerMessage::Request { .. }));
-                match (&message, said.last_mut()) {
+                match (&message, messages.last_mut()) {
                     (LearnerMessage::Ack { zxid }, Some(LearnerMessage::Ack { zxid: before }))
                         if ack_includes(*zxid, *before) =>
                     {
@@ -415,18 +415,18 @@ impl Learner {
                     }
                     _ => {}
                 }
-                said.push(message);
+                messages.push(message);
             }
-            if !said.is_empty() {
+            if !messages.is_empty() {
                 if bytes_max == INTRODUCTION_BYTES_MAX {
                     bytes_max = listener.shared.packet_bytes_max();
                     listener.callers.lock().silent.remove(id);
                 }
                 link.count_received(packets, requests);
                 let unhandled = link.received(before - buffer.len());
-                listener.tell(PeerEvent::LearnerSaid {
+                listener.notify_node(PeerEvent::LearnerMessages {
                     id: *id,
-                    said,
+                    messages,
                     unhandled,
                 });
             }

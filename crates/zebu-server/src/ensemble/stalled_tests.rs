@@ -123,17 +123,17 @@ fn backlog_from_a_lost_leader_is_discarded() {
     let shared = &follower.shared;
     // The test does not know the follower's current connection id, so send packets for a whole range of ids.
     let connections = (0..100).rev();
-    let said: Vec<_> = connections.map(|connection| (connection, link.received(1))).collect();
-    assert!(!said[0].1.is_outdated(Duration::ZERO), "the connection is there");
+    let messages: Vec<_> = connections.map(|connection| (connection, link.received(1))).collect();
+    assert!(!messages[0].1.is_outdated(Duration::ZERO), "the connection is there");
     link.give_up();
-    assert!(!said[0].1.is_outdated(Duration::from_hours(1)));
+    assert!(!messages[0].1.is_outdated(Duration::from_hours(1)));
     until("a tick passes", || {
-        said.iter().all(|(_, unhandled)| unhandled.is_outdated(TICK))
+        messages.iter().all(|(_, unhandled)| unhandled.is_outdated(TICK))
     });
-    for (connection, unhandled) in said {
-        shared.queue.push(NodeEvent::Peer(PeerEvent::LeaderSaid {
+    for (connection, unhandled) in messages {
+        shared.queue.push(NodeEvent::Peer(PeerEvent::LeaderMessages {
             connection,
-            said: Vec::new(),
+            messages: Vec::new(),
             unhandled,
         }));
     }

@@ -143,7 +143,7 @@ fn peer(config: &Config, data: OwnData) -> Peer {
 fn member_config(config: &Config) -> MemberConfig {
     let ensemble = &config.ensemble;
     let tick_ms = u64::from(config.tick_time_ms);
-    let patience_ticks = ensemble
+    let master_timeout_ticks = ensemble
         .connect_to_learner_master_limit_ticks
         .or(ensemble.init_limit_ticks);
     MemberConfig {
@@ -153,7 +153,7 @@ fn member_config(config: &Config) -> MemberConfig {
         leader_serves: ensemble.leader_serves,
         read_only_mode: config.read_only_mode,
         observer_master_port: ensemble.observer_master_port,
-        master_patience_ms: tick_ms * patience_ticks.map_or(1, |ticks| u64::from(ticks.get())),
+        master_timeout_ms: tick_ms * master_timeout_ticks.map_or(1, |ticks| u64::from(ticks.get())),
         observer_election_delay_ms: ensemble.observer_election_delay_ms,
         observer_reconnect_delay_ms: ensemble.observer_reconnect_delay_ms,
         unlogged_bytes_max: UNLOGGED_BYTES_MAX,

@@ -11,7 +11,7 @@ const AGAIN_MS: u64 = 60_000;
 /// An outage: a period during which this server is not serving clients.
 pub(super) struct Unserved {
     since: Millis,
-    tell_at: Millis,
+    log_at: Millis,
     /// Whether the outage began at server startup. If so, the first warning is logged later than usual, because the
     /// other servers may not be up yet.
     is_start: bool,
@@ -19,7 +19,7 @@ pub(super) struct Unserved {
 
 /// What to log about an outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct OutageReport {
     pub(super) since_ms: u64,
     /// Whether the outage has lasted longer than expected.
     pub(super) is_fault: bool,
@@ -29,7 +29,7 @@ impl Unserved {
     pub(super) fn begin(now: Millis) -> Self {
         Self {
             since: now,
-            tell_at: now.plus(FIRST_MS),
+            log_at: now.plus(FIRST_MS),
             is_start: false,
         }
     }
@@ -49,18 +49,18 @@ impl Unserved {
     }
 
     /// Returns when the next log event is due.
-    pub(super) const fn tell_at(&self) -> Millis {
-        self.tell_at
+    pub(super) const fn log_at(&self) -> Millis {
+        self.log_at
     }
 
     /// Returns the log event if it is due.
-    pub(super) fn tell(&mut self, now: Millis) -> Option<Told> {
-        if now < self.tell_at {
+    pub(super) fn due_report(&mut self, now: Millis) -> Option<OutageReport> {
+        if now < self.log_at {
             return None;
         }
-        self.tell_at = now.plus(AGAIN_MS);
+        self.log_at = now.plus(AGAIN_MS);
         let since_ms = now.since(self.since);
-        Some(Told {
+        Some(OutageReport {
             since_ms,
             is_fault: !self.is_start || since_ms >= AGAIN_MS,
         })
@@ -95,21 +95,21 @@ mod tests {
     #[test]
     fn an_outage_is_logged_early_and_then_every_minute() {
         let mut unserved = Unserved::begin(Millis(1000));
-        let mut told = Vec::new();
+        let mut outage = Vec::new();
         for now in (1000..200_000).step_by(500).map(Millis) {
             assert_eq!(
-                unserved.tell_at() <= now,
-                unserved.tell(now).map(|now| told.push(now.since_ms)).is_some()
+                unserved.log_at() <= now,
+                unserved.due_report(now).map(|now| outage.push(now.since_ms)).is_some()
             );
         }
-        assert_eq!(told, [5000, 65_000, 125_000, 185_000]);
+        assert_eq!(outage, [5000, 65_000, 125_000, 185_000]);
     }
 
     #[test]
     fn a_server_that_was_just_started_may_wait_for_others_for_a_minute() {
         let faults = |mut unserved: Unserved| {
-            let told = [6000, 70_000].map(|now| unserved.tell(Millis(now)).unwrap());
-            told.map(|told| told.is_fault)
+            let outage = [6000, 70_000].map(|now| unserved.due_report(Millis(now)).unwrap());
+            outage.map(|outage| outage.is_fault)
         };
         assert_eq!(faults(Unserved::at_start(Millis(0))), [false, true]);
         assert_eq!(faults(Unserved::begin(Millis(0))), [true, true]);

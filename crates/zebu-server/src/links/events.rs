@@ -18,15 +18,15 @@ pub(crate) enum PeerEvent {
     /// An event on the election port.
     Election(ElectionEvent),
     /// The oracle of a two-server ensemble has granted or denied this server permission to lead alone.
-    OracleSaid { may_lead_alone: bool },
+    OracleAnswer { may_lead_alone: bool },
     /// The learner port could not be opened.
     PortFailed { port: u64 },
     /// A learner has connected.
     LearnerConnected { port: u64, id: LearnerId, link: Arc<Link> },
     /// A learner has sent some messages.
-    LearnerSaid {
+    LearnerMessages {
         id: LearnerId,
-        said: Vec<LearnerMessage<Bytes>>,
+        messages: Vec<LearnerMessage<Bytes>>,
         unhandled: Unhandled,
     },
     /// A learner's connection has closed.
@@ -37,9 +37,9 @@ pub(crate) enum PeerEvent {
     /// This server has connected to its leader or, as an observer, to a follower.
     LeaderConnected { connection: u64, sid: Sid, link: Arc<Link> },
     /// The leader has sent some messages.
-    LeaderSaid {
+    LeaderMessages {
         connection: u64,
-        said: Vec<LeaderMessage<Bytes>>,
+        messages: Vec<LeaderMessage<Bytes>>,
         unhandled: Unhandled,
     },
     /// The leader has sent a complete tree.

@@ -123,9 +123,9 @@ impl LeaderStats {
             .collect();
         let (mut followers, mut strangers) = (0, 0);
         let mut observers = BTreeSet::new();
-        let mut in_step = BTreeSet::from([own]);
+        let mut in_sync = BTreeSet::from([own]);
         for (sid, is_observer) in leader.synced() {
-            in_step.insert(sid);
+            in_sync.insert(sid);
             if is_observer {
                 observers.insert(sid);
             } else {
@@ -133,7 +133,7 @@ impl LeaderStats {
                 strangers += u64::from(!peer.members().committed().is_participant(sid));
             }
         }
-        let has_quorum = leader.members().all_quorums(|sid| in_step.contains(&sid));
+        let has_quorum = leader.members().all_quorums(|sid| in_sync.contains(&sid));
         self.has_quorum.store(has_quorum, Ordering::Relaxed);
         self.learners.store(links.len() as u64, Ordering::Relaxed);
         self.synced_followers.store(followers, Ordering::Relaxed);

@@ -16,7 +16,7 @@ use zebu_proto::quorum::HostPort;
 use crate::activity::{self, Activity};
 
 /// Timeout for resolving host names when at least one address is already known.
-const PATIENCE: Duration = Duration::from_millis(250);
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of cached host names. Without this limit, any program that connects to the election port could
 /// exhaust memory by sending names. The limit is far more than an ensemble needs.
 const NAMES_MAX: usize = 1024;
@@ -57,8 +57,8 @@ impl Names {
         }
     }
 
-    /// Resolves host names. Waits up to `PATIENCE` for the lookups to finish. If no address is known by then, waits up
-    /// to `limit` longer. Unfinished lookups continue in the background, and later calls use their results.
+    /// Resolves host names. Waits up to `REFRESH_TIMEOUT` for the lookups to finish. If no address is known by then,
+    /// waits up to `limit` longer. Unfinished lookups continue in the background, and later calls use their results.
     pub(crate) async fn find(self: &Arc<Self>, places: &[HostPort], limit: Duration) -> Vec<Place> {
         let mut known = self.known.subscribe();
         let hosts = || places.iter().filter(|place| literal(place).is_none());
@@ -73,7 +73,7 @@ impl Names {
             let mut names = hosts().filter_map(|place| known.get(&place.host));
             hosts().count() < places.len() || names.any(|name| !name.addresses.is_empty())
         };
-        if timeout(PATIENCE, known.wait_for(is_done)).await.is_err() {
+        if timeout(REFRESH_TIMEOUT, known.wait_for(is_done)).await.is_err() {
             let _ = timeout(limit, known.wait_for(|known| is_done(known) || has_any(known))).await;
         }
         self.found(places)

@@ -99,12 +99,16 @@ impl NodeTimes {
                 self.taken_now += count;
             }
             NodeEvent::Logged(batch) => self.logged(stats, batch, Duration::ZERO),
-            NodeEvent::Peer(PeerEvent::LeaderSaid { said, .. }) if self.is_learner => self.leader_said(stats, said),
-            NodeEvent::Peer(PeerEvent::LearnerSaid { said, unhandled, .. }) => {
+            NodeEvent::Peer(PeerEvent::LeaderMessages { messages, .. }) if self.is_learner => {
+                self.receive_from_leader(stats, messages)
+            }
+            NodeEvent::Peer(PeerEvent::LearnerMessages {
+                messages, unhandled, ..
+            }) => {
                 if let Some(sid) = unhandled.sid() {
-                    self.learner_said(stats, sid, said);
+                    self.receive_from_learner(stats, sid, messages);
                 }
-                let asked = said
+                let asked = messages
                     .iter()
                     .filter(|message| matches!(message, LearnerMessage::Revalidate { .. }));
                 match asked.count() {
@@ -123,9 +127,9 @@ impl NodeTimes {
 
     /// If a learner has acknowledged the transaction that was sampled for timing, records the time since that
     /// transaction was prepared.
-    fn learner_said(&mut self, stats: &ServerStats, sid: i64, said: &[LearnerMessage<bytes::Bytes>]) {
+    fn receive_from_learner(&mut self, stats: &ServerStats, sid: i64, messages: &[LearnerMessage<bytes::Bytes>]) {
         let Some(marked) = &mut self.marked else { return };
-        let has_logged = said
+        let has_logged = messages
             .iter()
             .any(|message| matches!(message, LearnerMessage::Ack { zxid, .. } if *zxid >= marked.zxid));
         if !has_logged || marked.acknowledged.contains(&sid) {
@@ -140,15 +144,15 @@ impl NodeTimes {
         }
     }
 
-    fn leader_said(&mut self, stats: &ServerStats, said: &[LeaderMessage<bytes::Bytes>]) {
+    fn receive_from_leader(&mut self, stats: &ServerStats, messages: &[LeaderMessage<bytes::Bytes>]) {
         let now = self.began.wall;
-        let txns = said.iter().filter_map(|message| match message {
+        let txns = messages.iter().filter_map(|message| match message {
             LeaderMessage::Proposal { zxid, txn } | LeaderMessage::Inform { zxid, txn } => Some((*zxid, &txn[..])),
             _ => None,
         });
         // The packet type shows this server's role: transactions reach a follower as PROPOSAL packets, and an observer
         // as INFORM packets.
-        let is_observer = !said
+        let is_observer = !messages
             .iter()
             .any(|message| matches!(message, LeaderMessage::Proposal { .. }));
         let (run, to) = (&mut self.proposed, &stats.txns.proposed);

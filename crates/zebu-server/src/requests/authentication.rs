@@ -153,15 +153,15 @@ impl Turn<'_> {
             Err(error) => {
                 let auth = &self.shared.config.auth;
                 let is_enforced = auth.enforced_schemes.iter().flatten().any(|scheme| scheme == SASL);
-                let may_go_on = auth.allow_sasl_failed_clients && !is_enforced;
+                let may_continue = auth.allow_sasl_failed_clients && !is_enforced;
                 // Log and count only the first failure. Otherwise, a client that continues to send tokens could fill the
                 // log.
-                if may_go_on && error == SaslError::Over {
+                if may_continue && error == SaslError::Over {
                     self.reply_token(frame.xid, None);
                     return (used, Flow::Read);
                 }
                 self.shared.stats.requests.auth_failed.add(1);
-                if may_go_on {
+                if may_continue {
                     tracing::warn!(peer = %self.conn.peer, session = %self.session, %error, "SASL authentication failed; the client continues without a user (allowSaslFailedClients)");
                     self.reply_token(frame.xid, None);
                     return (used, Flow::Read);

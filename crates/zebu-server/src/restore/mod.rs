@@ -39,7 +39,7 @@ const STEP_BYTES: usize = 1 << 20;
 /// previous attempt.
 const ATTEMPTS_MAX: usize = 5;
 /// How often a waiting thread checks whether the server is stopping.
-const PATIENCE: Duration = Duration::from_millis(100);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of a successful restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -252,7 +252,7 @@ impl Work<'_> {
             return Ok(());
         };
         loop {
-            match step.recv_timeout(PATIENCE) {
+            match step.recv_timeout(STOP_CHECK_INTERVAL) {
                 Ok(()) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => self.check_service()?,
                 Err(RecvTimeoutError::Disconnected) if self.shared.disk_room.is_low() => {

@@ -86,8 +86,11 @@ impl Sessions {
     }
 
     fn in_order(&mut self, session: SessionId, cxid: Xid, zxid: Zxid) -> Verdict {
-        let counts_anew = self.clients.get(&session).is_some_and(|(_, counts_anew)| *counts_anew);
-        if cxid == Xid(0) || counts_anew {
+        let restarts_xids = self
+            .clients
+            .get(&session)
+            .is_some_and(|(_, restarts_xids)| *restarts_xids);
+        if cxid == Xid(0) || restarts_xids {
             return Ok(());
         }
         let before = self.last.insert(session, cxid);
@@ -136,7 +139,7 @@ impl Sessions {
     pub(super) fn given(&mut self, given: &Given) -> Verdict {
         let session = given.session;
         if given.is_new
-            && let Some((other, _)) = self.clients.insert(session, (given.client, given.counts_anew))
+            && let Some((other, _)) = self.clients.insert(session, (given.client, given.restarts_xids))
         {
             return Err(format!(
                 "session {session} is new to it, and was given to client {other}"
@@ -164,7 +167,7 @@ pub(crate) struct Given {
     pub(crate) session: SessionId,
     pub(crate) client: usize,
     /// Whether the client restarts its xid numbering on each connection.
-    pub(crate) counts_anew: bool,
+    pub(crate) restarts_xids: bool,
     pub(crate) is_new: bool,
     /// When the handshake started.
     pub(crate) since: u64,

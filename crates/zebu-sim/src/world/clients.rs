@@ -53,7 +53,7 @@ pub(super) struct Client {
     /// The watches set on this connection. Maps each path to the zxid at which its watch was set.
     watches: BTreeMap<String, Zxid>,
     sent_at: u64,
-    heard_at: u64,
+    received_at: u64,
     /// The client keeps its session but sends nothing until this time.
     pub(super) silent_until: u64,
     /// Nodes that the client has created, or tried to create.
@@ -219,7 +219,7 @@ pub(super) fn create<'a>(path: &'a str, mode: CreateMode, data: &'a [u8]) -> Cre
 
 /// Returns whether a client numbers its requests (xids) from the beginning on each new connection, as some client
 /// libraries do.
-const fn counts_anew(number: usize) -> bool {
+const fn restarts_xids(number: usize) -> bool {
     number % 2 == 1
 }
 
@@ -266,7 +266,7 @@ impl World {
             uncertain: Vec::new(),
             watches: BTreeMap::new(),
             sent_at: 0,
-            heard_at: 0,
+            received_at: 0,
             silent_until: 0,
             own: Vec::new(),
             answered: VecDeque::new(),
@@ -437,14 +437,14 @@ impl World {
             });
         }
         client.sent_at = now;
-        self.say_to_server(conn, ToServer::Frames(frames));
+        self.send_to_server(conn, ToServer::Frames(frames));
     }
 
     /// Closes or breaks a client's connection. The client never learns the results of its unanswered requests.
     pub(super) fn hang_up(&mut self, number: usize) {
         let client = &mut self.clients[number];
         if let State::Open(conn) | State::Connecting(conn, _) = client.state {
-            self.say_to_server(conn, ToServer::Gone);
+            self.send_to_server(conn, ToServer::Gone);
         }
         self.cut_off(number);
     }
@@ -486,11 +486,11 @@ impl World {
                 if oldest.is_some_and(is_lost) {
                     return Err(self.violation(format!("a request of client {number} is never answered (I9)")));
                 }
-                let heard_at = client.heard_at.max(client.silent_until);
+                let received_at = client.received_at.max(client.silent_until);
                 // While the ensemble is still affected by faults, the client drops a connection that has been silent
                 // for too long. Once the ensemble has recovered, the client keeps waiting instead. A missing reply is
                 // then a server bug, and reconnecting would hide it.
-                if oldest.is_some() && now > heard_at + timeout_ms * 2 / 3 && steady_since.is_none() {
+                if oldest.is_some() && now > received_at + timeout_ms * 2 / 3 && steady_since.is_none() {
                     self.hang_up(number);
                 } else if now > client.sent_at + timeout_ms / 3 {
                     self.ask(number, vec![Request::ping()]);
@@ -526,14 +526,14 @@ impl World {
     // Output from servers to clients.
 
     /// Handles output from a server to a client.
-    pub(super) fn server_says(&mut self, conn: ConnId, epoch: Option<Epoch>, told: Told) -> Outcome<()> {
+    pub(super) fn server_sends(&mut self, conn: ConnId, epoch: Option<Epoch>, to_client: ToClient) -> Outcome<()> {
         let Some(line) = self.lines.get(&conn) else {
             return Ok(());
         };
         let (number, index) = (line.client, line.server.server);
         let client = &mut self.clients[number];
         let is_its = matches!(client.state, State::Open(open) | State::Connecting(open, _) if open == conn);
-        if matches!(told, Told::Closed) {
+        if matches!(to_client, ToClient::Closed) {
             self.lines.remove(&conn);
             if is_its {
                 self.cut_off(number);
@@ -543,10 +543,10 @@ impl World {
         if !is_its {
             return Ok(());
         }
-        let outcome = match told {
-            Told::Established(response) => self.established(number, conn, epoch, &response),
-            Told::Bytes(bytes) => self.hears(number, &bytes, epoch),
-            Told::Closed => Ok(()),
+        let outcome = match to_client {
+            ToClient::Established(response) => self.established(number, conn, epoch, &response),
+            ToClient::Bytes(bytes) => self.client_receives(number, &bytes, epoch),
+            ToClient::Closed => Ok(()),
         };
         outcome.map_err(|what| {
             let sid = self.servers[index].sid;
@@ -579,10 +579,10 @@ impl World {
         client.password = response.password.to_vec();
         client.timeout_ms = response.timeout_ms;
         client.state = State::Open(conn);
-        if counts_anew(number) {
+        if restarts_xids(number) {
             client.next_xid = 1;
         }
-        client.heard_at = now;
+        client.received_at = now;
         client.sent_at = now;
         if is_new {
             self.report.sessions += 1;
@@ -593,7 +593,7 @@ impl World {
         self.checker.session_given(&Given {
             session: response.session,
             client: number,
-            counts_anew: counts_anew(number),
+            restarts_xids: restarts_xids(number),
             is_new,
             since,
             epoch,
@@ -605,8 +605,8 @@ impl World {
         Ok(())
     }
 
-    fn hears(&mut self, number: usize, bytes: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
-        self.clients[number].heard_at = self.now;
+    fn client_receives(&mut self, number: usize, bytes: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
+        self.clients[number].received_at = self.now;
         let mut rest = bytes;
         while let Some((len, after)) = rest.split_first_chunk::<4>() {
             let len = usize::try_from(u32::from_be_bytes(*len)).unwrap_or(usize::MAX);
@@ -615,7 +615,7 @@ impl World {
             match self.clients[number].state {
                 State::Away => return Ok(()),
                 State::Connecting(..) => self.refused(number, frame, epoch)?,
-                State::Open(_) => self.hears_frame(number, frame, epoch)?,
+                State::Open(_) => self.client_receives_frame(number, frame, epoch)?,
             }
         }
         Ok(())
@@ -642,7 +642,7 @@ impl World {
         }
     }
 
-    fn hears_frame(&mut self, number: usize, frame: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
+    fn client_receives_frame(&mut self, number: usize, frame: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
         let mut reader = Reader::new(frame);
         let broken = |error: zebu_proto::jute::DecodeError| format!("a reply cannot be read: {error}");
         let header = ReplyHeader::decode(&mut reader).map_err(broken)?;
@@ -709,7 +709,7 @@ impl World {
                 // Check that the refused write never takes effect. Skip this check if the client restarts its xids on
                 // each connection, because the error may belong to an earlier connection's request with the same xid.
                 // See `Learning::requester_of` in `zebu-node`.
-                self.write_refused(asked.at, data.filter(|_| !counts_anew(number)))?;
+                self.write_refused(asked.at, data.filter(|_| !restarts_xids(number)))?;
             }
             What::Write { data, names_path } => {
                 let path = match names_path && err == 0 {

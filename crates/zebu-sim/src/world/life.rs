@@ -35,7 +35,7 @@ impl World {
             leader_serves: true,
             read_only_mode: self.plan.is_read_only,
             observer_master_port: self.plan.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
-            master_patience_ms: 2000,
+            master_timeout_ms: 2000,
             observer_election_delay_ms: 200,
             observer_reconnect_delay_ms: 200,
             unlogged_bytes_max: self.plan.unlogged_bytes_max,

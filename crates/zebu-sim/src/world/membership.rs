@@ -203,7 +203,7 @@ impl World {
             return Ok(());
         }
         if self.random.once_in(4) {
-            self.set_up_anew();
+            self.reinstall_server();
         }
         let leaders: Vec<usize> = (0..self.servers.len())
             .filter(|index| self.servers[*index].paused_until <= self.now && self.is_leading(*index))
@@ -265,7 +265,7 @@ impl World {
     /// Starts a non-member so that it can join the ensemble. The server is configured with the current members plus
     /// itself, and may have stale data. Does nothing during a membership change, because an operator would wait for the
     /// change to finish.
-    fn set_up_anew(&mut self) {
+    fn reinstall_server(&mut self) {
         let newest = self.newest_config().clone();
         let stranger = (0..self.servers.len()).find(|index| !newest.members.contains_key(&self.servers[*index].sid));
         let Some(index) = stranger.filter(|_| !self.is_changing()) else {

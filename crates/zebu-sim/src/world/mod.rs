@@ -37,7 +37,7 @@ use self::sockets::{Line, ToServer};
 use crate::checker::{Checker, Durable};
 use crate::random::Random;
 use crate::server::{Kept, Packet, Process, fingerprint, load};
-use crate::socket::Told;
+use crate::socket::ToClient;
 use crate::{Bug, Plan, Report, Violation};
 
 /// `tickTime`.
@@ -162,8 +162,8 @@ enum Event {
     /// A server processes its input.
     Turn(Side),
     /// A message between a client and a server. Messages to clients include the server's epoch.
-    ClientSays(ConnId, ToServer),
-    ServerSays(ConnId, Option<Epoch>, Told),
+    ClientSends(ConnId, ToServer),
+    ServerSends(ConnId, Option<Epoch>, ToClient),
     /// A client checks whether it has work to do.
     Client(usize),
     Request,
@@ -511,7 +511,7 @@ impl World {
             | Event::Room(_)
             | Event::LowDisks
             | Event::Client(_)
-            | Event::ServerSays(..) => None,
+            | Event::ServerSends(..) => None,
             Event::Turn(side)
             | Event::Wake(side)
             | Event::Flush(side)
@@ -520,7 +520,7 @@ impl World {
             | Event::Lost(_, side)
             | Event::Dial { from: side, .. } => Some(side.server),
             Event::Piece(id) => self.conns.get(id).map(|link| link.leader.server),
-            Event::ClientSays(conn, _) => self.lines.get(conn).map(|line| line.server.server),
+            Event::ClientSends(conn, _) => self.lines.get(conn).map(|line| line.server.server),
             Event::Notify { to, .. } => Some(*to),
             Event::Unreachable { at, .. } | Event::Measure(at) => Some(*at),
             Event::Deliver(id, is_to_leader, _) => self.conns.get(id).map(|link| link.receiver(*is_to_leader).server),
@@ -558,8 +558,8 @@ impl World {
                 self.piece(id);
                 Ok(())
             }
-            Event::ClientSays(conn, said) => self.client_says(conn, said),
-            Event::ServerSays(conn, epoch, told) => self.server_says(conn, epoch, told),
+            Event::ClientSends(conn, said) => self.client_sends(conn, said),
+            Event::ServerSends(conn, epoch, to_client) => self.server_sends(conn, epoch, to_client),
             Event::Client(client) => self.client_wakes(client),
             Event::Request => self.request(),
             Event::Fault => self.fault(),

@@ -245,7 +245,7 @@ impl World {
                         said.push(message);
                     }
                 }
-                self.act(to, |member, machine| member.learner_said(machine, id, &said))
+                self.act(to, |member, machine| member.receive_from_learner(machine, id, &said))
             }
             Parcel::Packet(packet) => {
                 let mut said = Vec::with_capacity(1);
@@ -259,7 +259,9 @@ impl World {
                         said.push(message);
                     }
                 }
-                self.act(to, |member, machine| member.leader_said(machine, connection, said))
+                self.act(to, |member, machine| {
+                    member.receive_from_leader(machine, connection, said)
+                })
             }
             Parcel::Part => {
                 if let Some(process) = self.process_of(to) {
@@ -386,10 +388,13 @@ impl World {
         self.break_link(id, |side| side != by);
     }
 
-    fn break_link(&mut self, id: LearnerId, is_told: impl Fn(Side) -> bool) {
+    fn break_link(&mut self, id: LearnerId, is_notified: impl Fn(Side) -> bool) {
         let Some(link) = self.conns.get_mut(&id) else { return };
         if !std::mem::replace(&mut link.is_broken, true) {
-            for side in [link.leader, link.learner].into_iter().filter(|side| is_told(*side)) {
+            for side in [link.leader, link.learner]
+                .into_iter()
+                .filter(|side| is_notified(*side))
+            {
                 let delay = self.random.between(1, 10);
                 self.at(delay, Event::Lost(id, side));
             }

@@ -10,7 +10,7 @@ use crate::server::Machine;
 /// Time limit for a server with free disk space to become leader, in virtual milliseconds. A leader with a nearly full
 /// disk may step down, get re-elected, and then wait ten minutes before it steps down again. The limit allows for that
 /// wait plus the normal recovery time.
-const WAY_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
+const HANDOVER_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
 /// How long a server must stay leader to count as stable, in virtual milliseconds. This is longer than a leadership
 /// handover and the election that follows.
 const REST_MS: u64 = 5000;
@@ -71,20 +71,20 @@ impl World {
         let spared = usize::try_from(self.random.below(voters.len() as u64)).unwrap_or(0);
         for index in all.clone() {
             if index != voters[spared] && !self.random.once_in(4) {
-                self.fill(index, 10 * WAY_MS_MAX);
+                self.fill(index, 10 * HANDOVER_MS_MAX);
             }
         }
         let begun = self.now;
         // Waiting for the new leader may take ten virtual minutes, so send fewer client requests in the meantime.
         let request_ms_max = std::mem::replace(&mut self.plan.request_ms_max, 2000);
-        self.run_until(WAY_MS_MAX, Self::has_leader_with_room)
+        self.run_until(HANDOVER_MS_MAX, Self::has_leader_with_room)
             .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;
         self.plan.request_ms_max = request_ms_max;
-        self.report.way_ms = self.now - begun;
+        self.report.handover_ms = self.now - begun;
         self.until_written()?;
 
         for index in all.clone() {
-            self.fill(index, 10 * WAY_MS_MAX);
+            self.fill(index, 10 * HANDOVER_MS_MAX);
         }
         let begun = self.now;
         let is_at_rest = |world: &Self| world.all_serve() && world.now > world.room.led_since.max(begun) + REST_MS;

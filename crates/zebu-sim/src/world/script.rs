@@ -370,7 +370,7 @@ impl Ensemble {
     pub fn answer_of_oracle(&mut self, index: usize, may_lead_alone: bool) -> Result<(), Violation> {
         let side = self.world.side(index);
         self.world
-            .act(side, |member, machine| member.oracle_said(machine, may_lead_alone))
+            .act(side, |member, machine| member.oracle_answered(machine, may_lead_alone))
     }
 
     /// Removes a server permanently.

@@ -45,7 +45,7 @@ impl World {
             is_open: true,
         };
         self.lines.insert(conn, line);
-        self.say_to_server(conn, ToServer::Connect(request));
+        self.send_to_server(conn, ToServer::Connect(request));
         Some(conn)
     }
 
@@ -59,26 +59,28 @@ impl World {
         Some(line.last[end] - self.now)
     }
 
-    pub(super) fn say_to_server(&mut self, conn: ConnId, said: ToServer) {
+    pub(super) fn send_to_server(&mut self, conn: ConnId, said: ToServer) {
         if let Some(delay) = self.arrival(conn, 0, 0) {
-            self.at(delay, Event::ClientSays(conn, said));
+            self.at(delay, Event::ClientSends(conn, said));
         }
     }
 
     /// Sends a server's output to its clients after a delay of `ms` milliseconds.
-    pub(super) fn tell_clients(&mut self, side: Side, ms: u64) {
-        while let Some((conn, epoch, told)) = self.process_of(side).and_then(|process| process.machine.outbox.pop()) {
+    pub(super) fn send_to_clients(&mut self, side: Side, ms: u64) {
+        while let Some((conn, epoch, to_client)) =
+            self.process_of(side).and_then(|process| process.machine.outbox.pop())
+        {
             let Some(line) = self.lines.get_mut(&conn).filter(|line| line.is_open) else {
                 continue;
             };
-            if matches!(told, Told::Closed) {
+            if matches!(to_client, ToClient::Closed) {
                 line.is_open = false;
                 // Notify the server's protocol code that the connection has closed, even though the server itself
                 // closed it.
-                self.at(ms + 1, Event::ClientSays(conn, ToServer::Gone));
+                self.at(ms + 1, Event::ClientSends(conn, ToServer::Gone));
             }
             if let Some(delay) = self.arrival(conn, 1, ms) {
-                self.at(delay, Event::ServerSays(conn, epoch, told));
+                self.at(delay, Event::ServerSends(conn, epoch, to_client));
             }
         }
     }
@@ -97,13 +99,13 @@ impl World {
                 line.is_open = false;
             }
             if let Some(delay) = self.arrival(conn, 1, 0) {
-                self.at(delay, Event::ServerSays(conn, None, Told::Closed));
+                self.at(delay, Event::ServerSends(conn, None, ToClient::Closed));
             }
         }
     }
 
     /// Handles input from a client to a server.
-    pub(super) fn client_says(&mut self, conn: ConnId, said: ToServer) -> Outcome<()> {
+    pub(super) fn client_sends(&mut self, conn: ConnId, said: ToServer) -> Outcome<()> {
         let Some(line) = self.lines.get(&conn) else {
             return Ok(());
         };

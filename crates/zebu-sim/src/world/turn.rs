@@ -123,7 +123,7 @@ impl World {
         {
             process.machine.steps = steps;
         }
-        self.tell_clients(side, busy_ms);
+        self.send_to_clients(side, busy_ms);
         match (done, stop) {
             (Ok(()), _) => Ok(()),
             (Err(Stopped), Some(Stop::Disk(error))) => self.died(side, &error),

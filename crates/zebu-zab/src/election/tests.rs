@@ -165,7 +165,7 @@ fn a_voter_of_an_uncommitted_change_can_be_elected() {
         None
     };
     assert_eq!(elect(members.clone(), &mut out), None);
-    assert!(members.hear(&Arc::new(next)));
+    assert!(members.record_reported(&Arc::new(next)));
     out.clear();
     assert_eq!(elect(members, &mut out), Some(Decision::Learn { leader: Sid(4) }));
     assert!(out.iter().any(|outgoing| outgoing.to == Sid(4)), "it is told");

@@ -155,9 +155,13 @@ impl Leader {
     /// Returns the learners that should receive each commit immediately, sorted by id. Followers that are still
     /// synchronizing are excluded, because the leader holds their commits back.
     fn recipients(&self) -> Vec<Recipient> {
-        let is_told =
+        let is_recipient =
             |learner: &Learner| learner.is_forwarding() && (!learner.waits_for_commits() || self.commits_early());
-        let mut learners = self.learners.iter().filter(|(_, learner)| is_told(learner)).peekable();
+        let mut learners = self
+            .learners
+            .iter()
+            .filter(|(_, learner)| is_recipient(learner))
+            .peekable();
         let mut recipients = Vec::new();
         while let Some((id, learner)) = learners.next() {
             recipients.push(if learner.is_observer {

@@ -78,7 +78,7 @@ impl Leader {
         if accepted_epoch > self.epoch && self.members.is_voter(sid) && !self.ignores_later_epochs() {
             // The voter has accepted a later leader's epoch, so it cannot follow this leader without another election.
             self.close(id, "the learner has accepted a later epoch", out);
-            if self.may_win(sid) {
+            if self.must_keep_out(sid) {
                 return;
             }
             return self.resign("a voter has accepted a later epoch", out);
@@ -116,7 +116,7 @@ impl Leader {
     /// The later epoch has two possible explanations. If a newer leader exists, continuing to lead is harmless, because
     /// this leader will soon lose its quorum anyway. If the other servers were wiped or restored from a backup,
     /// continuing to lead keeps the voter from bringing the discarded data back.
-    fn may_win(&self, sid: Sid) -> bool {
+    fn must_keep_out(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
     }

@@ -445,11 +445,11 @@ impl Leader {
     ///
     /// Source: `LearnerHandler.run`, which starts the timeout after the tree has been sent.
     pub(crate) fn receives(&mut self, id: LearnerId, now: Millis) {
-        let patience_ms = self.times.init_ms().saturating_add(self.times.sync_ms());
+        let timeout_ms = self.times.init_ms().saturating_add(self.times.sync_ms());
         if let Some(learner) = self.learners.get_mut(&id)
             && matches!(learner.stage, Stage::CatchingUp | Stage::Syncing)
         {
-            learner.deadline = now.plus(patience_ms);
+            learner.deadline = now.plus(timeout_ms);
             if self.phase == Phase::History && !learner.is_observer {
                 // Restart the leader's own timeout for synchronizing a quorum (`initLimit`), because the quorum may
                 // need this learner. Otherwise the leader could step down during the snapshot transfer, which would

@@ -7,7 +7,7 @@ use super::*;
 
 impl Leader {
     /// Records whether the oracle allows this server to form a quorum without the other voter.
-    pub(crate) const fn oracle_said(&mut self, may_lead_alone: bool) {
+    pub(crate) const fn oracle_answered(&mut self, may_lead_alone: bool) {
         self.may_lead_alone = may_lead_alone;
     }
 

@@ -137,7 +137,7 @@ impl Follower {
     /// order.
     fn hear(&mut self, message: LeaderMessage<Bytes>) -> Vec<LeaderEffect> {
         let mut out = Vec::new();
-        self.peer.leader_said(message, None, self.now, &mut out);
+        self.peer.receive_from_leader(message, None, self.now, &mut out);
         for_observers(out)
     }
 
@@ -152,7 +152,7 @@ impl Follower {
 
     fn said(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> Vec<LeaderEffect> {
         let mut out = Vec::new();
-        self.peer.learner_said(id, message, self.now, &mut out);
+        self.peer.receive_from_learner(id, message, self.now, &mut out);
         for_observers(out)
     }
 

@@ -58,9 +58,9 @@ impl Peer {
     /// Java ZooKeeper servers do not exchange uncommitted changes, so a Java ensemble can get stuck when only the new
     /// voters can form a quorum. Those voters elect a leader, but servers that are unaware of the change ignore that
     /// leader.
-    pub fn change_heard(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
+    pub fn change_reported(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
-        if is_looking && self.config.members.hear(config) {
+        if is_looking && self.config.members.record_reported(config) {
             out.push(Effect::MembersKnown);
             self.election.set_members(self.config.members.clone());
             self.look(now, out);
@@ -71,7 +71,7 @@ impl Peer {
     /// leader, it adopts the configuration, and restarts the election if the server list has changed.
     ///
     /// Source: `FastLeaderElection.WorkerReceiver`.
-    pub fn config_heard(&mut self, config: Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
+    pub fn config_reported(&mut self, config: Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         if !self.config.members.is_dynamic() || !matches!(self.role, Role::Looking(_)) {
             return;
         }

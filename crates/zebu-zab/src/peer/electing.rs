@@ -153,7 +153,7 @@ impl Peer {
                 if self.reads_log {
                     leader.read_log();
                 }
-                leader.oracle_said(self.may_lead_alone);
+                leader.oracle_answered(self.may_lead_alone);
                 if self.election.is_alone() {
                     leader.elected_alone();
                 }

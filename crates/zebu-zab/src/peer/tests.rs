@@ -125,8 +125,8 @@ fn member_lists_from_peers_are_ignored_when_reconfiguration_is_disabled() {
     other.add("server.4", "host:4:14").unwrap();
     other.version.0 = 9;
     let (other, mut out) = (Arc::new(other), Vec::new());
-    peer.change_heard(&other, Millis(1), &mut out);
-    peer.config_heard(other, Millis(1), &mut out);
+    peer.change_reported(&other, Millis(1), &mut out);
+    peer.config_reported(other, Millis(1), &mut out);
     assert_eq!(out, vec![]);
     assert_eq!(peer.members().committed(), members().committed());
 }
@@ -157,7 +157,7 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let mut out = Vec::new();
     peer.learner_connected(LearnerId(1), Millis(2), &mut out);
     let info = LearnerMessage::info(false, Epoch(0), LearnerInfo::new(Sid(2), ConfigVersion(0)));
-    peer.learner_said(LearnerId(1), &info, Millis(2), &mut out);
+    peer.receive_from_learner(LearnerId(1), &info, Millis(2), &mut out);
     assert!(
         out.contains(&Effect::Lead(LeaderEffect::SaveAcceptedEpoch(Epoch(1)))),
         "{out:?}"
@@ -196,18 +196,18 @@ fn a_change_that_was_cut_off_the_log_is_forgotten() {
         peer.notified(Sid(from), &notification, now, &mut out);
     }
     peer.leader_connected(now, &mut out);
-    peer.leader_said(LeaderMessage::leader_info(Epoch(4)), None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::leader_info(Epoch(4)), None, now, &mut out);
     peer.accepted_epoch_saved(Epoch(4), now, &mut out);
-    peer.leader_said(LeaderMessage::Trunc { zxid: zxid(3, 10) }, None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::Trunc { zxid: zxid(3, 10) }, None, now, &mut out);
     peer.truncated(zxid(3, 10), zxid(3, 10), now, &mut out);
     let txn = Bytes::new();
-    peer.leader_said(LeaderMessage::Proposal { zxid: zxid(4, 1), txn }, None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::Proposal { zxid: zxid(4, 1), txn }, None, now, &mut out);
     out.clear();
     let new_leader = LeaderMessage::NewLeader {
         epoch: Epoch(4),
         config: None,
     };
-    peer.leader_said(new_leader, Some(committed), now, &mut out);
+    peer.receive_from_leader(new_leader, Some(committed), now, &mut out);
     peer.current_epoch_saved(Epoch(4), now, &mut out);
     assert!(
         out.iter()
@@ -314,11 +314,11 @@ fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
         epoch,
         protocol_version,
     };
-    peer.leader_said(info, None, now, &mut out);
-    peer.leader_said(LeaderMessage::Snap { zxid: tree }, None, now, &mut out);
+    peer.receive_from_leader(info, None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::Snap { zxid: tree }, None, now, &mut out);
     peer.snapshot_loaded(tree, now, &mut out);
-    peer.leader_said(LeaderMessage::Proposal { zxid: proposed, txn }, None, now, &mut out);
-    peer.leader_said(LeaderMessage::NewLeader { epoch, config: None }, None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::Proposal { zxid: proposed, txn }, None, now, &mut out);
+    peer.receive_from_leader(LeaderMessage::NewLeader { epoch, config: None }, None, now, &mut out);
     peer.snapshot_installed(&mut out);
     peer.flushed(tree, &mut out);
     let saves = |out: &Effects| {
@@ -359,7 +359,7 @@ fn hear_leader_of(peer: &mut Peer, epoch: i64) {
 fn the_survivor_of_two_servers_is_elected_when_the_oracle_permits_it_and_the_other_one_is_gone() {
     let elects = |may_lead_alone: bool, is_unreachable: bool, at: u64| {
         let (mut peer, mut out) = (looking_in(members_of(2)), Vec::new());
-        peer.oracle_said(may_lead_alone, Millis(1), &mut out);
+        peer.oracle_answered(may_lead_alone, Millis(1), &mut out);
         if is_unreachable {
             peer.unreachable(Sid(2), Millis(1), &mut out);
         }
@@ -379,7 +379,7 @@ fn a_server_follows_the_survivor_of_two_servers_when_it_is_back() {
     let follows = |has_oracle: bool| {
         let (mut peer, mut out) = (looking_in(members_of(2)), Vec::new());
         if has_oracle {
-            peer.oracle_said(false, Millis(0), &mut out);
+            peer.oracle_answered(false, Millis(0), &mut out);
         }
         peer.notified(Sid(2), &says(PeerState::Leading, 2, 7), Millis(1), &mut out);
         out.contains(&Effect::Learn(LearnerEffect::Connect(Sid(2))))

@@ -248,13 +248,13 @@ impl Inner {
     async fn follow(self: &Arc<Self>, addresses: &[HostPort], initial_message: Arc<[u8]>) {
         let places = self.config.places(addresses);
         let mut pause = MOVE_PAUSE;
-        let mut is_told = false;
+        let mut is_logged = false;
         loop {
             let found = self.config.names.find(&places, LOOK_UP).await;
             let missing = self.move_own(addresses, &found, &initial_message);
             let Some(error) = missing.first() else { return };
             // Do not log an error during the first second: another server may be about to release the address.
-            if pause >= BIND_PAUSE && !std::mem::replace(&mut is_told, true) {
+            if pause >= BIND_PAUSE && !std::mem::replace(&mut is_logged, true) {
                 tracing::error!(%error, "cannot bind the election port to its advertised address; retrying until the address is available");
             }
             tokio::time::sleep(pause).await;

@@ -16,7 +16,7 @@ use zebu_proto::quorum::{ElectionMessage, HostPort};
 use super::link::Link;
 use super::mailbox::{Arrival, Mailbox};
 use super::state::{Inner, PanicGuard};
-use crate::ensemble::dial::{self, Dialled, Patience};
+use crate::ensemble::dial::{self, DialTimeouts, Dialled};
 use crate::links::election_event::{ElectionEvent, Received};
 
 /// Maximum number of connected servers that are not members of the ensemble. Such servers are usually about to join the
@@ -208,11 +208,11 @@ impl PeerTask {
         } else if self.mailbox.has_new_frame() {
             Some(soonest.min(self.retry_at))
         } else {
-            self.has_something_to_say().then_some(self.retry_at)
+            self.has_message_to_send().then_some(self.retry_at)
         }
     }
 
-    fn has_something_to_say(&self) -> bool {
+    fn has_message_to_send(&self) -> bool {
         self.last.is_some() || self.mailbox.has_frame()
     }
 
@@ -228,12 +228,12 @@ impl PeerTask {
         let connecting = async {
             let found = port.config.names.find(&addresses, timeout).await;
             let options = port.socket_options();
-            let patience = Patience {
+            let timeouts = DialTimeouts {
                 answer: timeout,
                 again: Duration::ZERO,
             };
             let prepare = move |socket: &TcpSocket| options.apply(socket);
-            dial::connect(found, prepare, &port.config.protection, patience).await
+            dial::connect(found, prepare, &port.config.protection, timeouts).await
         };
         let connected = tokio::select! {
             biased;
@@ -414,7 +414,7 @@ impl PeerTask {
             self.is_calling_back_until = Some(now + CALL_BACK_GRACE);
         }
         // A peer that repeatedly accepts a connection and then drops it right away also counts as unreachable.
-        if self.is_stranger() || !self.has_something_to_say() || self.failures > 1 {
+        if self.is_stranger() || !self.has_message_to_send() || self.failures > 1 {
             self.report(false);
         }
         Step::Rest

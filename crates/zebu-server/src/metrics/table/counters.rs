@@ -8,7 +8,7 @@ use super::{Metric, Source, counter, no_counter, row};
 const NO_CACHE: &str = "Replies share their data with the tree, so there is no cache of replies";
 const NO_DEAD_WATCHERS: &str = "The watches of a closed connection no longer fire, and are removed in the background";
 const NO_CHANGE_RECORDS: &str = "A transaction in flight has no list of changed nodes";
-const ONE_WAY: &str = "Every request takes the same path through the server";
+const ONE_PATH: &str = "Every request takes the same path through the server";
 
 pub(super) static ROWS: &[Metric] = &[
     counter("watch_bytes", Bytes, "Watch events sent to clients", |view| {
@@ -71,7 +71,7 @@ pub(super) static ROWS: &[Metric] = &[
         "Times that a connection had to wait because too many requests were in flight",
         |view| view.stats.requests.throttle_waits.get(),
     ),
-    no_counter("requests_not_forwarded_to_commit_processor", ONE_WAY),
+    no_counter("requests_not_forwarded_to_commit_processor", ONE_PATH),
     no_counter("response_packet_cache_misses", NO_CACHE),
     counter(
         "prep_processor_request_queued",
@@ -138,7 +138,7 @@ pub(super) static ROWS: &[Metric] = &[
         "Clients whose ensemble name was missing or not checked (scheme `ensemble`)",
         |view| view.stats.requests.ensemble_names_skipped.get(),
     ),
-    no_counter("skip_learner_request_to_next_processor_count", ONE_WAY),
+    no_counter("skip_learner_request_to_next_processor_count", ONE_PATH),
     counter(
         "proposal_count",
         Count,

@@ -6,7 +6,7 @@ use super::*;
 /// actions that the leader requests when it starts.
 fn survivor() -> (Bench, Effects) {
     let mut bench = Bench::with_members(members(2));
-    bench.leader.oracle_said(true);
+    bench.leader.oracle_answered(true);
     bench.leader.elected_alone();
     let mut out = Vec::new();
     bench.leader.begin(bench.now, &mut out);
@@ -53,11 +53,11 @@ fn a_server_that_returns_is_needed_for_commits_once_it_has_the_history() {
 #[test]
 fn a_server_leads_alone_only_while_the_oracle_permits_it() {
     let mut bench = leading_alone();
-    bench.leader.oracle_said(false);
+    bench.leader.oracle_answered(false);
     assert!(resigns(&bench.tick(TIMES.tick_ms)));
 
     let mut bench = Bench::with_members(members(3));
-    bench.leader.oracle_said(true);
+    bench.leader.oracle_answered(true);
     bench.leader.elected_alone();
     let mut out = Vec::new();
     bench.leader.begin(bench.now, &mut out);
@@ -69,7 +69,7 @@ fn a_server_leads_alone_only_while_the_oracle_permits_it() {
 #[test]
 fn a_leader_that_both_servers_elected_waits_for_the_other_one() {
     let mut bench = Bench::with_members(members(2));
-    bench.leader.oracle_said(true);
+    bench.leader.oracle_answered(true);
     let mut out = Vec::new();
     bench.leader.begin(bench.now, &mut out);
     assert_eq!(out, []);
@@ -90,7 +90,7 @@ fn servers_that_lead_alone_in_turn_never_use_the_same_epoch() {
     };
     let history = RecentHistory::new(LAST, 10);
     let mut other = Leader::new(Sid(2), members(2), TIMES, own, history, bench.now);
-    other.oracle_said(true);
+    other.oracle_answered(true);
     other.elected_alone();
     let mut out = Vec::new();
     other.begin(bench.now, &mut out);

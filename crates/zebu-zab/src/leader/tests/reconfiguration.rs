@@ -138,7 +138,7 @@ fn an_epoch_is_higher_than_that_of_the_configuration() {
 fn the_survivor_of_two_servers_replaces_the_other_one() {
     for voters in [&[1, 3][..], &[1, 2, 3]] {
         let mut bench = Bench::with_members(Members::dynamic(config(&[1, 2], OLD), None));
-        bench.leader.oracle_said(true);
+        bench.leader.oracle_answered(true);
         bench = bench.lead();
         bench.leader.lost(TWO, &mut Vec::new());
         bench.connect(THREE, &follower(3, 1));
