@@ -277,8 +277,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // Reset the timer that makes an observer fall back to the leader when no follower accepts it, because
-                // this server now has a server to replicate from.
+                // An observer falls back to the leader if no follower accepts it in time. This server has just
+                // synchronized, so reset that timer.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);

@@ -47,7 +47,7 @@ struct Unread {
 /// node takes `&mut Tree`, so the two cannot overlap. Only a drop can compete with a write, and only for an instant.
 type SharedUnread = Arc<SpinMutex<Option<Unread>>>;
 
-/// The snapshots in progress. A snapshot that has ended stays in the list until the tree is next changed or captured.
+/// The snapshots in progress. Finished ones are removed lazily, when the tree changes or another snapshot starts.
 #[derive(Default)]
 pub(crate) struct Captures(Vec<SharedUnread>);
 

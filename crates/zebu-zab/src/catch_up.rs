@@ -194,7 +194,7 @@ impl CatchUp {
     }
 
     /// Starts synchronizing a learner that is already up to date, by sending it an empty DIFF. Unlike `begin`, this
-    /// also works if the learner's last zxid marks the start of the current epoch and so is not in the history.
+    /// also works if the learner's last zxid is counter 0 of the current epoch, which belongs to no transaction.
     pub(crate) fn begin_complete(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let after = self.last_zxid;
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
@@ -345,8 +345,9 @@ impl LogReads {
     /// durable on this server. Being committed is not enough, because other servers can form the quorum before this one
     /// has flushed its log.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
-        // A read must end at a real log record. Early in an epoch, `durable` can be a zxid with counter 0, such as
-        // 0x300000000. Such a zxid has no record, so a read that would end there must wait.
+        // A log read must end at a real record, and cannot go past `durable`. Early in an epoch, `durable` can be a
+        // zxid with counter 0, such as 0x300000000, which has no record. A read that would end there waits until more
+        // of the log is durable.
         let ends_with_txn = |read: &LogRead| durable >= read.until || durable.counter() != 0;
         let is_there = |read: &LogRead| read.until == read.after || durable > read.after && ends_with_txn(read);
         let read = self

@@ -13,7 +13,7 @@ pub(super) enum Severity {
     Note,
     /// The server works, but may fail or slow down later.
     Warning,
-    /// The server does not work correctly, does not start, or can lose data.
+    /// A finding that prevents startup, causes incorrect behaviour or risks data loss.
     Problem,
 }
 

@@ -2,7 +2,7 @@
 
 use super::spec::{COMMANDS, Spec};
 
-/// Returns the help text for the command `about`. Lists all commands if `about` is `None` or unknown.
+/// Returns the help text for one command, or a list of all commands if `about` is `None` or unknown.
 pub(crate) fn text(about: Option<&str>) -> String {
     about.and_then(Spec::find).map_or_else(all, one)
 }

@@ -26,7 +26,7 @@ pub(crate) struct ProtectionOptions {
     /// Read the trust store password from this file. Alternatively, set ZEBU_TRUST_STORE_PASSWORD.
     #[arg(long, value_name = "FILE")]
     trust_store_password_file: Option<PathBuf>,
-    /// File with the key and the certificate of this client (PEM, PKCS12 or JKS).
+    /// File containing this client's key and certificate (PEM, PKCS12 or JKS).
     #[arg(long, value_name = "FILE")]
     key_store: Option<PathBuf>,
     /// Read the key store password from this file. Alternatively, set ZEBU_KEY_STORE_PASSWORD.

@@ -81,7 +81,7 @@ fn a_learner_lets_a_returning_client_wait_for_its_earlier_write() {
     }
 }
 
-/// A learner's client resumes its session after its write is committed, but before the learner applies the write.
+/// A client reconnects to a learner that has not yet applied the client's last committed write.
 #[test]
 fn a_learner_lets_a_returning_client_wait_for_a_committed_write() {
     let mut members = Members::new(2, |_| {});

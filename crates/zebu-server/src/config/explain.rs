@@ -218,7 +218,7 @@ fn on_java(row: &Key, written: &Written) -> Option<String> {
     }
 }
 
-/// Explains the server id, which is read from the `myid` file.
+/// Describes the server id, which is read from the `myid` file.
 fn own_number(draft: &Draft) -> Option<ExplainedSetting> {
     let sid = draft.config.server_id?.to_string();
     Some(ExplainedSetting {

@@ -256,7 +256,7 @@ fn flip(path: &Path) -> Result<String> {
     name(path)
 }
 
-/// Truncates the file to a third of its content.
+/// Truncates the file, keeping the first third of its data.
 fn cut(path: &Path) -> Result<String> {
     open(path)?.set_len(content(path)?.len() as u64 / 3)?;
     name(path)
