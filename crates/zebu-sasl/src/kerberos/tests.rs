@@ -111,7 +111,10 @@ fn refusals_of_the_kdc_name_their_cause() {
 
     let other = TestKdc::new(EncryptionType::Aes256Sha1);
     let error = error_of(other);
-    assert!(error.contains("the key of bob@HOME is not the KDC's"), "{error}");
+    assert!(
+        error.contains("the key of bob@HOME does not match the KDC's"),
+        "{error}"
+    );
 
     let mut without_bob = kdc.clone();
     without_bob.entries.remove(1);
@@ -249,7 +252,7 @@ fn replayed_first_message_is_refused() {
     assert!(Arc::clone(&server).exchange().step(&token).is_ok());
     let error = server.exchange().step(&token).unwrap_err().to_string();
     assert!(
-        error.contains("bob@HOME") && error.contains("received before"),
+        error.contains("bob@HOME") && error.contains("was already used"),
         "{error}"
     );
 }

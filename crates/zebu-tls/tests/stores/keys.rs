@@ -180,7 +180,10 @@ fn wrong_and_missing_passwords_are_named() {
 #[test]
 fn key_with_a_password_of_its_own_is_named() {
     let text = refusal(&store("key-password.jks", PASSWORD));
-    assert!(text.starts_with("key `server` has another password"), "{text}");
+    assert!(
+        text.starts_with("key `server` and the store have different passwords"),
+        "{text}"
+    );
 }
 
 #[test]

@@ -156,7 +156,7 @@ mod tests {
             wrong(Some("server.4=x:1:2;d:3"), None),
             "server 4 cannot use d:3: server 3 uses it"
         );
-        assert!(wrong(Some("server.4=b:2:7;3"), None).contains("server 2 has"));
+        assert!(wrong(Some("server.4=b:2:7;3"), None).contains("server 2 uses it"));
         for (joining, leaving) in [(None, Some("x")), (Some("server.x=d:1:2;3"), None)] {
             let unexpected = three().with_change(joining, leaving);
             assert!(matches!(unexpected, Err(ChangeError::Unexpected(_))), "{unexpected:?}");

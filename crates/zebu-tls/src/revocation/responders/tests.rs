@@ -274,7 +274,7 @@ async fn connections_with_the_same_certificate_cause_one_request() {
 
 #[tokio::test]
 async fn certificate_is_refused_unless_a_valid_answer_says_that_it_is_good() {
-    const REVOKED_TEXT: &str = "the certificate was revoked by its authority, as URL has answered (ocsp)";
+    const REVOKED_TEXT: &str = "the certificate was revoked by its authority, according to URL (ocsp)";
     let setup = Setup::new();
     for (content, expected) in [
         (
