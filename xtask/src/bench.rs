@@ -84,8 +84,10 @@ pub enum Part {
     Transfer,
     /// Three servers: how long writes fail after the loss of the leader
     Failover,
-    /// How much busy clients delay other clients, and how stalled observers affect a leader (zebu only)
+    /// How much busy clients delay other clients (zebu only)
     Stalls,
+    /// How stalled observers affect a leader (zebu only)
+    Observers,
 }
 
 /// Options of `cargo xtask bench`.
@@ -325,7 +327,8 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
             Part::Ensemble => ensemble::measure_load(&bench, &mut results)?,
             Part::Transfer => ensemble::measure_transfers(&bench, &mut results)?,
             Part::Failover => ensemble::measure_failovers(&bench, &mut results)?,
-            Part::Stalls => println!("{}", stalls::measure(&bench)?),
+            Part::Stalls => println!("{}", stalls::bystanders(&bench)?),
+            Part::Observers => println!("{}", stalls::observers(&bench)?),
         }
     }
     remove(&bench.folder)?;
@@ -370,8 +373,9 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
             (Product::Java(java), workspace.clone())
         }
     };
-    if options.parts.contains(&Part::Stalls) && options.contender != Contender::Zebu {
-        bail!("the part stalls measures only zebu");
+    let needs_zebu = options.parts.contains(&Part::Stalls) || options.parts.contains(&Part::Observers);
+    if needs_zebu && options.contender != Contender::Zebu {
+        bail!("the parts stalls and observers measure only zebu");
     }
     let contender = match options.contender {
         Contender::Zebu => Product::Zebu,

@@ -20,7 +20,11 @@ use super::{Bench, Seat, ensemble, say};
 /// `--work` argument, and how many seconds the server stays busy after the clients finish.
 const WORK: [(&str, &str, u32); 3] = [
     ("10 million watches are set and end", "watches:10000000", 13),
-    ("100,000 sessions are opened and expire", "sessions:100000", 13),
+    (
+        "100,000 sessions expire together",
+        "sessions:100000",
+        LONG_TICK_SECONDS + SESSION_SECONDS + 1,
+    ),
     (
         "ten clients list 2 million children",
         "children:10:/tree/parent-0000000000",
@@ -28,8 +32,11 @@ const WORK: [(&str, &str, u32); 3] = [
     ),
 ];
 const CHILDREN: u32 = 2_000_000;
-/// Session timeout. Long enough that no test session expires while the others are still being opened.
-const SESSION_MS: u32 = 10_000;
+/// Session timeout of all clients.
+const SESSION_SECONDS: u32 = 5;
+/// `tickTime` for the session workload. A server expires sessions only at the end of a tick, so all sessions that time
+/// out during the first tick expire together.
+const LONG_TICK_SECONDS: u32 = 30;
 
 const READING_OBSERVERS: u16 = 20;
 const STALLED_OBSERVERS: u16 = 10;
@@ -37,21 +44,25 @@ const WRITES_PER_SECOND: u32 = 20_000;
 /// How many seconds the mock observers stay connected after the load ends.
 const MARGIN_SECONDS: u32 = 3;
 
-/// Runs all measurements, and returns their tables.
+/// Measures how long one client waits during each workload, and returns the results as a table.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
-pub fn measure(bench: &Bench) -> Result<String> {
-    Ok(format!("{}\n{}", bystanders(bench)?, observers(bench)?))
-}
-
-fn bystanders(bench: &Bench) -> Result<String> {
+pub fn bystanders(bench: &Bench) -> Result<String> {
     let mut table =
-        "| | longest step of the node thread, ms | longest wait of another client, ms |\n|---|---|---|\n".to_owned();
+        "| | longest step of the node thread, ms | longest wait of another client, ms | slowest fsync, ms |\n"
+            .to_owned();
+    table.push_str("|---|---|---|---|\n");
     for (name, work, seconds) in WORK {
-        let (mut steps, mut waits) = (Vec::new(), Vec::new());
+        let (mut steps, mut waits, mut syncs) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..bench.plan.life_pairs {
-            let config = bench.config()?.line(format!("maxSessionTimeout={SESSION_MS}"));
+            let timeout = |bound| format!("{bound}SessionTimeout={}", SESSION_SECONDS * 1000);
+            let mut config = bench.config()?.line(timeout("min")).line(timeout("max"));
+            let opens_sessions = work.starts_with("sessions");
+            if opens_sessions {
+                config.tick_ms = LONG_TICK_SECONDS * 1000;
+            }
+            let started = Instant::now();
             let mut server = bench.start_with(Seat::Contender, &config)?;
             let address = server.address();
             if work.starts_with("children") {
@@ -60,20 +71,33 @@ fn bystanders(bench: &Bench) -> Result<String> {
             settle(&[server.process().pid()])?;
             four_letter_word(address, "srst")?;
             let wait_ms = bench.generator.bystander(address, work, seconds)?;
+            let last_timeout = started.elapsed().as_secs_f64() - f64::from(seconds) + f64::from(SESSION_SECONDS);
+            if opens_sessions && last_timeout > f64::from(LONG_TICK_SECONDS) {
+                say("note: opening the sessions took so long that they expired in more than one tick");
+            }
+            let sync_ms = monitored(address, "zk_max_fsynctime")?;
             let step_ms = monitored(address, "zk_max_node_step_time_us")? / 1000.0;
             let sessions = monitored(address, "zk_global_sessions")?;
             ensure!(sessions <= 10.0, "{name}: {sessions} sessions have not expired yet");
             server.kill()?;
-            say(&format!("{name}: step {step_ms:.1} ms, wait {wait_ms:.1} ms"));
+            say(&format!(
+                "{name}: step {step_ms:.1} ms, wait {wait_ms:.1} ms, fsync {sync_ms} ms"
+            ));
             steps.push(step_ms);
             waits.push(wait_ms);
+            syncs.push(sync_ms);
         }
-        writeln!(table, "| {name} | {} | {} |", spread(&steps), spread(&waits))?;
+        let columns = [steps, waits, syncs].map(|values| spread(&values));
+        writeln!(table, "| {name} | {} |", columns.join(" | "))?;
     }
     Ok(table)
 }
 
-fn observers(bench: &Bench) -> Result<String> {
+/// Measures a leader's memory use and write latency with and without observers, and returns the results as a table.
+///
+/// # Errors
+/// When a server fails, or an observer that keeps reading misses a transaction.
+pub fn observers(bench: &Bench) -> Result<String> {
     let mut runs = [const { (Vec::new(), Vec::new()) }; 2];
     let names = ["no observers", "30 observers, 10 of them stalled"];
     for pair in 0..bench.plan.life_pairs {
