@@ -36,6 +36,13 @@ const ZERO_STEP_BYTES: u64 = 256 << 10;
 /// Size of the first zero-filled chunk in a log file. The first write is already slow, because it has to create the
 /// file. This chunk is smaller than later ones so that it adds little to that delay.
 const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
+/// Size of each write that zeroes a chunk after a small batch. Recent Linux kernels cache the data of a large write as
+/// one unit (a folio), and ext4 visits every block of that unit on each later write and sync. Smaller units make the
+/// flush of a single record about 7 % faster.
+const ZERO_PIECE_BYTES: u64 = 16 << 10;
+/// Maximum size of a batch that counts as small. Larger batches fill a chunk in few flushes, so for them the extra
+/// system calls would cost more than they save.
+const SMALL_BATCH_BYTES_MAX: usize = 512;
 
 /// Appends transactions to the end of the log.
 ///
@@ -269,7 +276,9 @@ impl OpenLog {
             batch_start: self.synced,
             end,
         };
+        let is_small = buffer.len() <= SMALL_BATCH_BYTES_MAX;
         buffer.extend_from_slice(&mark.encode());
+        let mut in_pieces = false;
         if prealloc > 0 {
             let used = end + MARK_BYTES_U64;
             self.extend(used, prealloc)?;
@@ -282,13 +291,30 @@ impl OpenLog {
                 let zeros = usize::try_from(step_end - used).unwrap_or(0);
                 buffer.resize(buffer.len() + zeros, 0);
                 self.zeroed = step_end;
+                in_pieces = is_small;
             }
         }
-        self.file
-            .write_at(buffer, self.position)
-            .map_err(|error| StoreError::io("write", &self.path, error))?;
+        let written = match in_pieces {
+            true => self.write_in_pieces(buffer),
+            false => self.file.write_at(buffer, self.position),
+        };
+        written.map_err(|error| StoreError::io("write", &self.path, error))?;
         self.position = end;
         self.dirty = true;
+        Ok(())
+    }
+
+    /// Writes a small batch and the zeros that follow it. The first write holds the whole batch, and each write but the
+    /// last ends at a multiple of [`ZERO_PIECE_BYTES`].
+    fn write_in_pieces(&self, mut bytes: &[u8]) -> io::Result<()> {
+        let mut offset = self.position;
+        let mut end = (offset + SMALL_BATCH_BYTES_MAX as u64 + MARK_BYTES_U64).next_multiple_of(ZERO_PIECE_BYTES);
+        while !bytes.is_empty() {
+            let len = usize::try_from(end - offset).unwrap_or(usize::MAX);
+            let (piece, rest) = bytes.split_at(len.min(bytes.len()));
+            self.file.write_at(piece, offset)?;
+            (bytes, offset, end) = (rest, end, end + ZERO_PIECE_BYTES);
+        }
         Ok(())
     }
 

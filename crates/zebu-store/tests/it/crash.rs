@@ -138,6 +138,43 @@ fn acknowledged_data_survives_a_power_failure_at_each_operation() {
     }
 }
 
+/// After a small batch, the log is filled with zeros in several writes, and any of them may fail.
+#[test]
+fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
+    let open = |disk: &SimDisk| {
+        let options = StoreOptions {
+            prealloc_bytes: 100 << 10,
+            ..StoreOptions::new(DIR)
+        };
+        Store::open(Arc::new(disk.clone()), options).unwrap()
+    };
+    // The first record nearly fills the space that a new log has zeroed, so one of the small ones must zero more.
+    let records = [(1, 15_600), (2, 300), (3, 300), (4, 300)].map(|(zxid, bytes)| (Zxid(zxid), txn(zxid, bytes)));
+    for fault in [Fault::Crash, Fault::Error, Fault::Full] {
+        for operation in 0.. {
+            let disk = SimDisk::new(operation);
+            disk.set_tear(Tear::Sectors);
+            let store = open(&disk);
+            snapshot(&store, 0, &mut Promised::default()).unwrap();
+            let mut writer = store.log_writer(Zxid::ZERO);
+            let mut log = |(zxid, body): &(Zxid, Vec<u8>)| writer.append(*zxid, body).and_then(|()| writer.flush());
+            log(&records[0]).unwrap();
+            disk.fail_at(disk.operations() + operation, fault);
+            let flushed = 1 + records[1..].iter().take_while(|record| log(record).is_ok()).count();
+            drop((writer, store));
+            disk.restart();
+            let (seen, _) = recover(&open(&disk)).unwrap();
+            assert!(seen.txns.len() >= flushed, "{fault:?} at operation {operation}");
+            assert!(records.starts_with(&seen.txns), "{fault:?} at operation {operation}");
+            if flushed == records.len() {
+                // Each small record needs a write and a sync, and the zeros need five more writes.
+                assert_eq!(operation, 3 * 2 + 5);
+                break;
+            }
+        }
+    }
+}
+
 #[test]
 fn acknowledged_data_survives_repeated_faults_of_every_kind() {
     for seed in 0..150 {
