@@ -17,12 +17,22 @@ impl Clock {
     }
 
     pub(crate) fn mono(&self) -> Millis {
-        Millis(u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX))
+        self.mono_at(Instant::now())
+    }
+
+    /// Converts `instant` to milliseconds since this clock was created, without reading the time again.
+    pub(crate) fn mono_at(&self, instant: Instant) -> Millis {
+        Millis(u64::try_from(instant.duration_since(self.start).as_millis()).unwrap_or(u64::MAX))
     }
 
     pub(crate) fn now(&self) -> Now {
+        self.now_at(Instant::now())
+    }
+
+    /// Like [`Clock::now`], for a caller that has just read the monotonic clock.
+    pub(crate) fn now_at(&self, instant: Instant) -> Now {
         Now {
-            mono: self.mono(),
+            mono: self.mono_at(instant),
             wall: wall(),
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use zebu_node::LogBatch;
@@ -19,6 +19,12 @@ use crate::thread::guarded;
 
 /// Writer for the current log file; `None` while log files are being truncated or replaced.
 type Writer = Arc<Mutex<Option<LogWriter>>>;
+
+/// When a flush ended, and how long it took.
+pub(crate) struct FlushTime {
+    pub(crate) ended: Instant,
+    pub(crate) elapsed: Duration,
+}
 
 /// The transaction log. Either the node thread or the log thread writes to it, never both at the same time.
 pub(crate) struct Log {
@@ -48,8 +54,8 @@ impl Log {
         })
     }
 
-    /// Writes and flushes a batch on the calling thread. Returns `false` on failure; the server then stops.
-    pub(crate) fn flush_here(&self, batch: &LogBatch) -> bool {
+    /// Writes and flushes a batch on the calling thread. Returns `None` on failure; the server then stops.
+    pub(crate) fn flush_here(&self, batch: &LogBatch) -> Option<FlushTime> {
         flush(&self.shared, &self.writer, batch)
     }
 
@@ -98,14 +104,14 @@ impl Log {
 
 fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<LogBatch>) {
     while let Ok(batch) = batches.recv() {
-        if !flush(shared, writer, &batch) {
+        if flush(shared, writer, &batch).is_none() {
             return;
         }
         shared.queue.push_or_handle(batch.len(), NodeEvent::Logged(batch));
     }
 }
 
-fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -> bool {
+fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -> Option<FlushTime> {
     let mut held = writer.lock();
     let writer = held.as_mut().expect("no batch is written while log files are replaced");
     let _writing = activity::during(Activity::WriteLog);
@@ -121,7 +127,8 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
         .and_then(|()| writer.flush());
     shared.note_log_position(writer.position());
     drop(held);
-    let elapsed = started.elapsed();
+    let ended = Instant::now();
+    let elapsed = ended - started;
     match written {
         Ok(()) => {
             shared.log_bytes.fetch_add(batch.byte_len() as u64, Ordering::Relaxed);
@@ -139,11 +146,11 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
                     "slow write to the transaction log; writes are waiting for the disk"
                 );
             }
-            true
+            Some(FlushTime { ended, elapsed })
         }
         Err(error) => {
             fail(shared, &error);
-            false
+            None
         }
     }
 }

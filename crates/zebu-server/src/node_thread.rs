@@ -17,7 +17,7 @@ use crate::activity::{self, Activity};
 use crate::conn::ConnHandle;
 use crate::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
 use crate::leftovers;
-use crate::log_thread::Log;
+use crate::log_thread::{FlushTime, Log};
 use crate::node_times::NodeTimes;
 use crate::replies::Replies;
 use crate::restore::RestoreSteps;
@@ -183,7 +183,7 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
 /// Handles a batch of events and all resulting work. Returns whether the server must stop.
 fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEvent>) -> Result<bool, Stopped> {
     let started = Instant::now();
-    let now = shared.clock.now();
+    let now = shared.clock.now_at(started);
     driver.host().replies.now = now.mono;
     driver.host().times.begin(now);
     let mut is_stopping = false;
@@ -534,14 +534,14 @@ impl Host for ServerHost {
             self.log.hand_over(batch);
             return Ok(None);
         }
-        let started = Instant::now();
-        let is_flushed = self.log.flush_here(&batch);
-        let flushing = started.elapsed();
-        self.disk_time += flushing;
-        self.disk_wait_ms += u64::try_from(flushing.as_millis()).unwrap_or(u64::MAX);
-        self.times.logged(&self.shared.stats, &batch, flushing);
-        self.replies.slow.logged(batch.last_zxid(), self.shared.clock.mono());
-        if is_flushed { Ok(Some(batch)) } else { Err(Stopped) }
+        let FlushTime { ended, elapsed } = self.log.flush_here(&batch).ok_or(Stopped)?;
+        self.disk_time += elapsed;
+        self.disk_wait_ms += u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        self.times.logged(&self.shared.stats, &batch, elapsed);
+        self.replies
+            .slow
+            .logged(batch.last_zxid(), self.shared.clock.mono_at(ended));
+        Ok(Some(batch))
     }
 
     fn applied(&mut self, progress: Progress) -> Result<(), Stopped> {

@@ -1,8 +1,9 @@
 //! Read and write sizes, grouped by top-level node (for example, `/app` for `/app/a/b`).
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 use std::sync::OnceLock;
 
+use foldhash::fast::RandomState;
 use zebu_proto::OpCode;
 use zebu_proto::txn::TxnHeader;
 
