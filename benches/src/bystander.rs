@@ -1,7 +1,7 @@
 //! Measures how long one client waits for replies while other clients put the server under heavy load.
 
-use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -26,6 +26,11 @@ const READ_BYTES: usize = 256 << 10;
 const LISTS_WITHIN: Duration = Duration::from_secs(120);
 /// The znode that the bystander reads and writes.
 const KEY: &str = "/bystander";
+/// Pause between the bystander's rounds of one read and one write. Without it, the bystander alone would keep the disk
+/// fully busy. A stall is underestimated by at most the length of the pause.
+const PAUSE: Duration = Duration::from_millis(1);
+/// Time limit for the reply to a four-letter word.
+const WORD_WITHIN: Duration = Duration::from_secs(10);
 
 /// The load that the other clients put on the server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,6 +86,9 @@ pub struct Outcome {
     pub reads: Waits,
     /// Response times of writes once the preparation is complete.
     pub writes: Waits,
+    /// The server's reply to `mntr` at the end of the preparation, if the statistics were reset then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stats_before: Option<String>,
 }
 
 impl Waits {
@@ -99,13 +107,22 @@ impl Waits {
 /// Runs `work` while a separate client, the bystander, alternately reads and writes one znode, one request at a time.
 /// Once the work is done, the bystander keeps running for the duration given by `after`.
 ///
+/// If `resets_stats` is true, the server's statistics are read and reset between the preparation and the work.
+///
 /// # Errors
 /// If a socket fails or the server sends a wrong reply.
-pub fn run(server: SocketAddr, work: &Work, after: Duration) -> Result<Outcome, BenchError> {
+pub fn run(server: SocketAddr, work: &Work, after: Duration, resets_stats: bool) -> Result<Outcome, BenchError> {
     let (has_begun, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
     thread::scope(|scope| {
         let bystander = scope.spawn(|| stand_by(server, &has_begun, &is_over));
-        let worked = work.run(server, &has_begun);
+        let mut stats_before = None;
+        let worked = work.run(server, || {
+            if resets_stats {
+                stats_before = Some(take_stats(server).map_err(|source| BenchError::Connect { server, source })?);
+            }
+            has_begun.store(true, Ordering::Release);
+            Ok(())
+        });
         if worked.is_ok() {
             thread::sleep(after);
         }
@@ -117,8 +134,27 @@ pub fn run(server: SocketAddr, work: &Work, after: Duration) -> Result<Outcome, 
             writes_before,
             reads,
             writes,
+            stats_before,
         })
     })
+}
+
+/// Returns the server's statistics, and resets them.
+fn take_stats(server: SocketAddr) -> io::Result<String> {
+    let ask = |word: &[u8]| {
+        let mut stream = TcpStream::connect(server)?;
+        stream.set_read_timeout(Some(WORD_WITHIN))?;
+        stream.write_all(word)?;
+        let mut reply = String::new();
+        stream.read_to_string(&mut reply).map(|_| reply)
+    };
+    let stats = ask(b"mntr")?;
+    match ask(b"srst")?.starts_with("Server stats reset") {
+        true => Ok(stats),
+        false => Err(io::Error::other(
+            "the server refuses srst; add it to 4lw.commands.whitelist",
+        )),
+    }
 }
 
 /// Joins a generator thread and returns its result.
@@ -140,7 +176,7 @@ fn stand_by(server: SocketAddr, has_begun: &AtomicBool, is_over: &AtomicBool) ->
     ];
     let mut waits = [const { Vec::new() }; 4];
     while !is_over.load(Ordering::Acquire) {
-        let offset = if has_begun.load(Ordering::Acquire) { 2 } else { 0 };
+        thread::sleep(PAUSE);
         for (at, (template, shape)) in templates.iter().enumerate() {
             let start = Instant::now();
             let mut is_made = false;
@@ -148,6 +184,8 @@ fn stand_by(server: SocketAddr, has_begun: &AtomicBool, is_over: &AtomicBool) ->
                 let is_first = !std::mem::replace(&mut is_made, true);
                 is_first.then(|| template.push(out, xid, 0))
             })?;
+            // A request that overlaps the start of the work counts toward the work, which may have delayed it.
+            let offset = if has_begun.load(Ordering::Acquire) { 2 } else { 0 };
             waits[offset + at].push(start.elapsed().as_secs_f64() * 1000.0);
         }
     }
@@ -156,8 +194,8 @@ fn stand_by(server: SocketAddr, has_begun: &AtomicBool, is_over: &AtomicBool) ->
 }
 
 impl Work {
-    /// Performs the work and returns its duration. Sets `has_begun` once the preparation is complete.
-    fn run(&self, server: SocketAddr, has_begun: &AtomicBool) -> Result<Duration, BenchError> {
+    /// Performs the work and returns its duration. Calls `begin` once the preparation is complete.
+    fn run(&self, server: SocketAddr, begin: impl FnOnce() -> Result<(), BenchError>) -> Result<Duration, BenchError> {
         match self {
             Self::Watches(count) => {
                 let mut session = Session::open(server)?;
@@ -167,7 +205,7 @@ impl Work {
                     next = count.min(&(first + WATCHES_PER_REQUEST)).to_owned();
                     (first < next).then(|| out.extend_from_slice(&watches(xid, first..next)))
                 })?;
-                has_begun.store(true, Ordering::Release);
+                begin()?;
                 let start = Instant::now();
                 drop(session);
                 Ok(start.elapsed())
@@ -184,12 +222,12 @@ impl Work {
                     let openers: Vec<_> = (0..OPENERS).map(|_| scope.spawn(open)).collect();
                     openers.into_iter().try_for_each(joined)
                 })?;
-                has_begun.store(true, Ordering::Release);
+                begin()?;
                 Ok(start.elapsed())
             }
             Self::Children(clients, path) => {
                 let sessions: Result<Vec<_>, _> = (0..*clients).map(|_| Session::open(server)).collect();
-                has_begun.store(true, Ordering::Release);
+                begin()?;
                 let start = Instant::now();
                 let streams = sessions?.into_iter().map(|session| session.into_parts().0).collect();
                 list(streams, path).map_err(|source| BenchError::Connect { server, source })?;

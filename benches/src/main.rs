@@ -163,6 +163,9 @@ struct BystanderArgs {
     /// How long to continue measuring after the work, in seconds.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
+    /// Once the watches or sessions exist, report the server's statistics (mntr) and reset them (srst).
+    #[arg(long)]
+    reset_stats: bool,
 }
 
 #[derive(Debug, Args)]
@@ -218,7 +221,7 @@ fn run(command: Command) -> Result<serde_json::Value, BenchError> {
         Command::Fill(args) => Ok(serde_json::json!(args.tree().make(args.server)?)),
         Command::Check(args) => Ok(serde_json::json!(args.tree().check(args.server)?)),
         Command::Bystander(args) => {
-            let outcome = bystander::run(args.server, &args.work, seconds(args.seconds)?)?;
+            let outcome = bystander::run(args.server, &args.work, seconds(args.seconds)?, args.reset_stats)?;
             Ok(serde_json::json!(outcome))
         }
         Command::Observers(args) => Ok(serde_json::json!(args.observers()?.run()?)),

@@ -151,16 +151,14 @@ impl Generator {
         run(command.args(["--rate", &rate.to_string()]))
     }
 
-    /// Runs the workload `work` on a server. Returns the worst latency seen by an unrelated client, in milliseconds.
-    /// The measurement continues for `seconds` seconds after the workload ends.
+    /// Runs the workload `work` on a server. Measures the latency seen by an unrelated client until `seconds` seconds
+    /// after the workload ends. The server's statistics are reset once the workload has been set up.
     ///
     /// # Errors
     /// See [`Generator::load`].
-    pub fn bystander(&self, server: SocketAddr, work: &str, seconds: u32) -> Result<f64> {
+    pub fn bystander(&self, server: SocketAddr, work: &str, seconds: u32) -> Result<Bystander> {
         let mut command = self.command("bystander", &server.to_string());
-        let waits: Bystander = run(command.args(["--work", work, "--seconds", &seconds.to_string()]))?;
-        let all = [waits.reads_before, waits.writes_before, waits.reads, waits.writes];
-        Ok(all.iter().map(|waits| waits.max_ms).fold(0.0, f64::max))
+        run(command.args(["--reset-stats", "--work", work, "--seconds", &seconds.to_string()]))
     }
 
     /// Connects mock observers to an idle leader whose last transaction is `zxid`. Some keep reading, and the rest
@@ -257,12 +255,23 @@ struct Tree {
     znodes_per_second: f64,
 }
 
+/// The results of [`Generator::bystander`].
 #[derive(Debug, Deserialize)]
-struct Bystander {
+pub struct Bystander {
+    /// The server's reply to `mntr` at the end of the setup.
+    pub stats_before: String,
     reads_before: Waits,
     writes_before: Waits,
     reads: Waits,
     writes: Waits,
+}
+
+impl Bystander {
+    /// Returns the longest wait during the setup, and the longest wait after it.
+    pub fn longest_waits_ms(&self) -> [f64; 2] {
+        [(&self.reads_before, &self.writes_before), (&self.reads, &self.writes)]
+            .map(|(reads, writes)| reads.max_ms.max(writes.max_ms))
+    }
 }
 
 #[derive(Debug, Deserialize)]

@@ -16,17 +16,21 @@ use super::procfs::{Memory, settle};
 use super::report::spread;
 use super::{Bench, Seat, ensemble, say};
 
-/// Workloads whose cost grows with the amount of client state. Each entry holds a description, the load generator's
-/// `--work` argument, and how many seconds the server stays busy after the clients finish.
-const WORK: [(&str, &str, u32); 3] = [
-    ("10 million watches are set and end", "watches:10000000", 13),
+/// Workloads whose cost grows with the amount of client state. Each entry holds descriptions of the setup and of the
+/// work, the load generator's `--work` argument, and how many seconds the server stays busy after the clients finish.
+const WORK: [([&str; 2], &str, u32); 3] = [
     (
-        "100,000 sessions expire together",
+        ["10 million watches are set", "10 million watches end"],
+        "watches:10000000",
+        13,
+    ),
+    (
+        ["100,000 sessions are opened", "100,000 sessions expire together"],
         "sessions:100000",
         LONG_TICK_SECONDS + SESSION_SECONDS + 1,
     ),
     (
-        "ten clients list 2 million children",
+        ["ten clients connect", "ten clients list 2 million children"],
         "children:10:/tree/parent-0000000000",
         1,
     ),
@@ -53,8 +57,8 @@ pub fn bystanders(bench: &Bench) -> Result<String> {
         "| | longest step of the node thread, ms | longest wait of another client, ms | slowest fsync, ms |\n"
             .to_owned();
     table.push_str("|---|---|---|---|\n");
-    for (name, work, seconds) in WORK {
-        let (mut steps, mut waits, mut syncs) = (Vec::new(), Vec::new(), Vec::new());
+    for (names, work, seconds) in WORK {
+        let mut rows = [const { [const { Vec::new() }; 3] }; 2];
         for _ in 0..bench.plan.life_pairs {
             let timeout = |bound| format!("{bound}SessionTimeout={}", SESSION_SECONDS * 1000);
             let mut config = bench.config()?.line(timeout("min")).line(timeout("max"));
@@ -70,25 +74,30 @@ pub fn bystanders(bench: &Bench) -> Result<String> {
             }
             settle(&[server.process().pid()])?;
             four_letter_word(address, "srst")?;
-            let wait_ms = bench.generator.bystander(address, work, seconds)?;
+            let bystander = bench.generator.bystander(address, work, seconds)?;
             let last_timeout = started.elapsed().as_secs_f64() - f64::from(seconds) + f64::from(SESSION_SECONDS);
             if opens_sessions && last_timeout > f64::from(LONG_TICK_SECONDS) {
                 say("note: opening the sessions took so long that they expired in more than one tick");
             }
-            let sync_ms = monitored(address, "zk_max_fsynctime")?;
-            let step_ms = monitored(address, "zk_max_node_step_time_us")? / 1000.0;
-            let sessions = monitored(address, "zk_global_sessions")?;
-            ensure!(sessions <= 10.0, "{name}: {sessions} sessions have not expired yet");
+            let stats = [&bystander.stats_before, &four_letter_word(address, "mntr")?];
+            let sessions = metric(stats[1], "zk_global_sessions")?;
+            ensure!(sessions <= 10.0, "{work}: {sessions} sessions have not expired yet");
             server.kill()?;
-            say(&format!(
-                "{name}: step {step_ms:.1} ms, wait {wait_ms:.1} ms, fsync {sync_ms} ms"
-            ));
-            steps.push(step_ms);
-            waits.push(wait_ms);
-            syncs.push(sync_ms);
+            for (phase, [steps, waits, syncs]) in rows.iter_mut().enumerate() {
+                let (name, wait_ms) = (names[phase], bystander.longest_waits_ms()[phase]);
+                let step_ms = metric(stats[phase], "zk_max_node_step_time_us")? / 1000.0;
+                let sync_ms = metric(stats[phase], "zk_max_fsynctime")?;
+                say(&format!(
+                    "{name}: step {step_ms:.1} ms, wait {wait_ms:.1} ms, fsync {sync_ms} ms"
+                ));
+                steps.push(step_ms);
+                waits.push(wait_ms);
+                syncs.push(sync_ms);
+            }
         }
-        let columns = [steps, waits, syncs].map(|values| spread(&values));
-        writeln!(table, "| {name} | {} |", columns.join(" | "))?;
+        for (name, row) in names.iter().zip(rows) {
+            writeln!(table, "| {name} | {} |", row.map(|values| spread(&values)).join(" | "))?;
+        }
     }
     Ok(table)
 }
@@ -162,7 +171,8 @@ fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
 
 fn wait_for_observers(leader: SocketAddr) -> Result<()> {
     let deadline = Instant::now() + Duration::from_secs(MARGIN_SECONDS.into());
-    while monitored(leader, "zk_synced_observers")? < f64::from(READING_OBSERVERS + STALLED_OBSERVERS) {
+    let all = f64::from(READING_OBSERVERS + STALLED_OBSERVERS);
+    while metric(&four_letter_word(leader, "mntr")?, "zk_synced_observers")? < all {
         ensure!(Instant::now() < deadline, "the leader does not accept all observers");
         thread::sleep(Duration::from_millis(10));
     }
@@ -170,16 +180,16 @@ fn wait_for_observers(leader: SocketAddr) -> Result<()> {
 }
 
 fn last_zxid(server: SocketAddr) -> Result<i64> {
-    Ok(i64::from_str_radix(&reported(server, "srvr", "Zxid: 0x")?, 16)?)
+    let reply = four_letter_word(server, "srvr")?;
+    Ok(i64::from_str_radix(labeled(&reply, "Zxid: 0x")?, 16)?)
 }
 
-fn monitored(server: SocketAddr, name: &str) -> Result<f64> {
-    Ok(reported(server, "mntr", &format!("{name}\t"))?.parse()?)
+fn metric(mntr: &str, name: &str) -> Result<f64> {
+    Ok(labeled(mntr, &format!("{name}\t"))?.parse()?)
 }
 
-/// Sends a four-letter word, finds the reply line that starts with `label`, and returns the rest of that line.
-fn reported(server: SocketAddr, word: &str, label: &str) -> Result<String> {
-    let answer = four_letter_word(server, word)?;
-    let value = answer.lines().find_map(|line| line.strip_prefix(label));
-    Ok(value.with_context(|| format!("{word} has no {label}"))?.to_owned())
+/// Finds the line of `reply` that starts with `label`, and returns the rest of that line.
+fn labeled<'a>(reply: &'a str, label: &str) -> Result<&'a str> {
+    let value = reply.lines().find_map(|line| line.strip_prefix(label));
+    value.with_context(|| format!("the server does not report {label}"))
 }
