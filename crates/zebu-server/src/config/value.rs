@@ -13,7 +13,7 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
     /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
     Switch(fn(&mut Draft, bool)),
-    /// A two-way setting that recognizes one exact value, `word`, and treats every other value as `otherwise`. For
+    /// A boolean setting that recognizes one exact value, `word`, and treats every other value as `otherwise`. For
     /// example, `skipACL` recognizes only `yes`, so even `true` means `no`.
     Word {
         word: &'static str,

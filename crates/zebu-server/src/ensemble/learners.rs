@@ -357,7 +357,7 @@ impl Learner {
         self.link.flush();
     }
 
-    /// Returns whether the learner has not forwarded any request recently.
+    /// Returns `true` if the learner has not forwarded any requests recently.
     fn is_passive(&self, now: Millis) -> bool {
         self.forwarded_at.is_none_or(|at| now.since(at) >= PASSIVE_AFTER_MS)
     }

@@ -27,8 +27,8 @@ pub(super) struct Replaced {
     next: Instant,
 }
 
-/// Reference counts for a node value that appears in unsent replies. Comparing the two counts shows whether the tree
-/// still holds the value.
+/// Counts how many references to a node value come from unsent replies, and how many exist in total. If the total is
+/// higher, the tree still holds the value.
 #[derive(Default)]
 struct Found {
     /// Number of references from unsent replies.

@@ -1,4 +1,4 @@
-//! `zkTxnLogToolkit.sh`: prints a log file, or copies it with corrected checksums or truncated at a given transaction.
+//! `zkTxnLogToolkit.sh`: prints a log file, or makes a copy that has corrected checksums or ends at a given zxid.
 //!
 //! This differs from Java ZooKeeper in two ways: no copy remains if the user aborts or `--chop` fails, and a failed
 //! `--chop` exits with code 2. Java ZooKeeper leaves an incomplete copy and exits with 0, so a script could end up
