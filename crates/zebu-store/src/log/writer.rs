@@ -46,7 +46,7 @@ const SMALL_BATCH_BYTES_MAX: usize = 512;
 
 /// Appends transactions to the end of the log.
 ///
-/// [`LogWriter::append`] buffers transactions, and [`LogWriter::flush`] makes them durable with one write and one sync.
+/// [`LogWriter::append`] buffers transactions, and [`LogWriter::flush`] makes them durable with one sync.
 /// Once `flush` returns, [`crate::Store::recover`] will find every transaction appended so far.
 ///
 /// Any error is fatal: the contents on disk are unknown, and a second sync could succeed even though the operating
