@@ -67,7 +67,7 @@ impl<O: Outside> Member<O> {
         let proposals: Vec<Proposal> = prepared
             .map(|(zxid, txn)| Proposal {
                 zxid,
-                txn: Bytes::copy_from_slice(txn),
+                txn: self.arena.copy(txn),
             })
             .collect();
         // Handle pending `sync` requests before proposing new transactions, because a client's `sync` must take effect

@@ -7,7 +7,7 @@
 //! ```text
 //!                 +------------------ Member -------------------+
 //!   clients  ---> | connect, requests, disconnected             | ---> Host:    replies, applied state, log
-//!   servers  ---> | learner_said, leader_said, notified, ...    | ---> Outside: links, ports, epochs, files
+//!   servers  ---> | receive_from_leader, notified, ...          | ---> Outside: links, ports, epochs, files
 //!   disk     ---> | logged, log_read                            |
 //!   clock    ---> | turn                                        | ---> Event:   for logs, statistics and checkers
 //!                 +---------------------------------------------+

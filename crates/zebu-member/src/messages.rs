@@ -1,6 +1,7 @@
 //! Decodes the messages that leaders and learners send each other.
 
 use bytes::Bytes;
+use zebu_node::Arena;
 use zebu_proto::jute::{DecodeError, DecodeErrorKind, Reader};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, QuorumPacket};
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
@@ -11,8 +12,8 @@ use zebu_proto::{OpCode, Zxid};
 /// # Errors
 /// If the packet is not a leader message, or if the packet or its transaction cannot be decoded. Checking the
 /// transaction here ensures that a malformed one never reaches the log.
-pub fn decode_leaders(packet: &QuorumPacket<'_>) -> Result<LeaderMessage<Bytes>, DecodeError> {
-    let message = LeaderMessage::decode_as(packet, Bytes::copy_from_slice)?;
+pub fn decode_leaders(packet: &QuorumPacket<'_>, arena: &mut Arena) -> Result<LeaderMessage<Bytes>, DecodeError> {
+    let message = LeaderMessage::decode_as(packet, |bytes| arena.copy(bytes))?;
     if let Some((zxid, txn)) = message.transaction()
         && TxnRecord::decode(txn)?.header.zxid != zxid
     {
@@ -29,8 +30,8 @@ pub fn decode_leaders(packet: &QuorumPacket<'_>) -> Result<LeaderMessage<Bytes>,
 ///
 /// # Errors
 /// If the packet is not a learner message, or cannot be decoded.
-pub fn decode_learners(packet: QuorumPacket<'_>) -> Result<LearnerMessage<Bytes>, DecodeError> {
-    LearnerMessage::decode_as(packet, Bytes::copy_from_slice)
+pub fn decode_learners(packet: QuorumPacket<'_>, arena: &mut Arena) -> Result<LearnerMessage<Bytes>, DecodeError> {
+    LearnerMessage::decode_as(packet, |bytes| arena.copy(bytes))
 }
 
 /// Returns the serialized ensemble configuration in a leader's message, if any. `NEWLEADER` messages and

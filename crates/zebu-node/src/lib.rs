@@ -17,6 +17,7 @@
 
 extern crate alloc;
 
+mod arena;
 pub mod auth;
 mod connection;
 mod container;
@@ -29,6 +30,7 @@ mod read;
 mod session;
 mod watch;
 
+pub use arena::Arena;
 pub use connection::{Answered, Close, ConnId, Connection, Outputs};
 pub use container::ContainerConfig;
 pub use host::{Host, Progress, Stopped};

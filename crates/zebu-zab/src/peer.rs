@@ -104,6 +104,9 @@ pub struct Peer {
     may_lead_alone: bool,
     /// Whether this server lets another candidate win the election if both have the same transaction history.
     yields: bool,
+    /// Empty buffers for the outputs of the two roles, kept to avoid an allocation for each message.
+    leader_outputs: Vec<RoleOutput<LeaderEffect>>,
+    learner_outputs: Vec<RoleOutput<LearnerEffect>>,
     #[cfg(feature = "faults")]
     faults: Faults,
 }
@@ -149,6 +152,9 @@ impl Faults {
 
 type Effects = Vec<Effect>;
 
+/// Maximum capacity that an output buffer keeps between calls. Extra memory from a burst of messages is freed.
+const OUTPUTS_KEPT_MAX: usize = 4096;
+
 impl Peer {
     /// Creates a server that has loaded its data. `recent` holds its most recent transactions. The first call to
     /// [`Peer::settled`] starts the first election.
@@ -172,6 +178,8 @@ impl Peer {
             epoch_wait_ms_max: None,
             may_lead_alone: false,
             yields: false,
+            leader_outputs: Vec::new(),
+            learner_outputs: Vec::new(),
             #[cfg(feature = "faults")]
             faults: Faults::default(),
         }
@@ -394,9 +402,9 @@ impl Peer {
 
     fn lead(&mut self, out: &mut Effects, act: impl FnOnce(&mut Leader, &mut Vec<RoleOutput<LeaderEffect>>)) {
         let Role::Leading(leader) = &mut self.role else { return };
-        let mut outputs = Vec::new();
+        let mut outputs = core::mem::take(&mut self.leader_outputs);
         act(leader, &mut outputs);
-        for output in outputs {
+        for output in outputs.drain(..) {
             match output {
                 RoleOutput::Effect(effect) => {
                     if let LeaderEffect::Established(epoch) = effect {
@@ -412,6 +420,8 @@ impl Peer {
                 RoleOutput::Ended(why) => return self.settle(why, out),
             }
         }
+        outputs.shrink_to(OUTPUTS_KEPT_MAX);
+        self.leader_outputs = outputs;
     }
 
     /// Reports that a learner has connected to a leader's quorum port or a follower's observer port.
@@ -550,13 +560,13 @@ impl Peer {
         let Role::Learning(learner, _) = &mut self.role else {
             return;
         };
-        let mut outputs = Vec::new();
+        let mut outputs = core::mem::take(&mut self.learner_outputs);
         let leader = learner.leader();
         act(learner, &mut outputs);
         let is_installing = learner.is_installing();
         #[cfg(feature = "faults")]
         let is_installing = is_installing && !self.faults.forgets_changes;
-        for output in outputs {
+        for output in outputs.drain(..) {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
                 // While a snapshot is being installed, do not let an older configuration from the leader replace this
@@ -593,6 +603,8 @@ impl Peer {
                 }
             }
         }
+        outputs.shrink_to(OUTPUTS_KEPT_MAX);
+        self.learner_outputs = outputs;
     }
 
     /// Calls `act` with the [`ObserverMaster`] and this follower's current state.

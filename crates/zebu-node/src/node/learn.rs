@@ -4,6 +4,7 @@
 //! Source: `FollowerRequestProcessor`, `ObserverRequestProcessor`, `CommitProcessor`, `LearnerSessionTracker`.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
@@ -11,13 +12,14 @@ use zebu_proto::client::Request;
 use zebu_proto::jute::{DecodeError, Write as _};
 use zebu_proto::quorum::LearnerMessage;
 use zebu_proto::txn::{Txn, TxnRecord};
-use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
+use zebu_proto::{Id, Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::{Client, Clients};
 use super::connect::refuse;
 use super::forwarded::safe_for_any_leader;
 use super::requests::{Create2Elements, PendingKind, Requester, SessionRequest};
 use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
+use crate::arena::Arena;
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::SessionTracker;
 
@@ -69,6 +71,10 @@ impl<C: Connection> Revalidations<C> {
 pub(super) struct Learning<C> {
     /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
+    /// Memory for the bodies of forwarded requests.
+    bodies: Arena,
+    /// The client identities of the last forwarded request. The next request usually has the same ones, and shares them.
+    last_ids: Arc<[Id]>,
     /// Forwarded writes that are still in flight although their connections have closed, as (xid, opcode) pairs per
     /// session. The leader keeps requests in order, so these writes complete before any newer write that the session
     /// sends through this server.
@@ -92,9 +98,11 @@ pub(super) struct Learning<C> {
 const ACTIVITY_REPORTS_PER_TICK_MAX: u64 = 8;
 
 impl<C: Connection> Learning<C> {
-    pub(super) const fn new(now: Millis) -> Self {
+    pub(super) fn new(now: Millis) -> Self {
         Self {
             forwards: Vec::new(),
+            bodies: Arena::default(),
+            last_ids: Arc::default(),
             left_behind: BTreeMap::new(),
             revalidating: Revalidations::new(),
             owners: BTreeMap::new(),
@@ -111,7 +119,7 @@ impl<C: Connection> Learning<C> {
             cxid: Xid(0),
             op: OpCode::CreateSession.code(),
             body: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()),
-            authinfo: Some(Vec::new()),
+            authinfo: Some(Arc::default()),
         });
     }
 
@@ -121,7 +129,7 @@ impl<C: Connection> Learning<C> {
         let create2 = decoded.as_ref().map(Create2Elements::of).unwrap_or_default();
         match safe_for_any_leader(op, decoded, request.body) {
             Ok(body) => {
-                self.forward(request, body.into_owned().into());
+                self.forward(request, &body);
                 PendingKind::Write(create2)
             }
             Err(error) => PendingKind::Refused(error),
@@ -129,13 +137,16 @@ impl<C: Connection> Learning<C> {
     }
 
     /// Forwards a client's request to the leader.
-    pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: Bytes) {
+    pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: &[u8]) {
+        if *self.last_ids != *request.ids {
+            self.last_ids = request.ids.into();
+        }
         self.forwards.push(LearnerMessage::Request {
             session: request.session,
             cxid: request.xid,
             op: request.op,
-            body,
-            authinfo: Some(request.ids.to_vec()),
+            body: self.bodies.copy(body),
+            authinfo: Some(self.last_ids.clone()),
         });
     }
 
@@ -207,7 +218,7 @@ impl<C: Connection> Learning<C> {
             op: OpCode::Sync.code(),
             body: &path,
         };
-        self.forward(&request, Bytes::copy_from_slice(&path));
+        self.forward(&request, &path);
     }
 
     /// Records that a disconnecting client was recently active, so that the next activity report to the leader includes

@@ -3,7 +3,6 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 
-use bytes::Bytes;
 use zebu_proto::client::{MultiHeader, MultiOp, ReplyHeader, Request, RequestBatch, RequestFrame};
 use zebu_proto::jute::Write;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnRecord};
@@ -258,7 +257,7 @@ impl<C: Connection> Node<C> {
         }
         self.common.clients.sync(conn);
         if let Some(learning) = self.duty.learning() {
-            learning.forward(request, Bytes::copy_from_slice(request.body));
+            learning.forward(request, request.body);
         } else if let Some(leading) = self.duty.leading() {
             leading.new_syncs += 1;
         }

@@ -115,7 +115,7 @@ impl<B> LeaderMessage<B> {
     ///
     /// # Errors
     /// See [`LeaderMessage::decode`].
-    pub fn decode_as<'a>(packet: &QuorumPacket<'a>, own: impl Fn(&'a [u8]) -> B) -> Result<Self, DecodeError> {
+    pub fn decode_as<'a>(packet: &QuorumPacket<'a>, own: impl FnOnce(&'a [u8]) -> B) -> Result<Self, DecodeError> {
         let zxid = packet.zxid;
         Ok(match PacketType::from_i32(packet.kind) {
             Some(PacketType::LeaderInfo) => Self::LeaderInfo {

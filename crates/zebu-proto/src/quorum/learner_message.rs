@@ -1,5 +1,6 @@
 //! Messages from a learner to its leader.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::packet::{encode_authinfo, encode_head, encode_packet, encode_pieces};
@@ -84,7 +85,7 @@ pub enum LearnerMessage<B> {
         /// The request's record as the client sent it.
         body: B,
         /// The client's identities; `None` for null.
-        authinfo: Option<Vec<Id>>,
+        authinfo: Option<Arc<[Id]>>,
     },
 }
 
@@ -116,7 +117,7 @@ impl<B> LearnerMessage<B> {
     ///
     /// # Errors
     /// See [`LearnerMessage::decode`].
-    pub fn decode_as<'a>(packet: QuorumPacket<'a>, own: impl Fn(&'a [u8]) -> B) -> Result<Self, DecodeError> {
+    pub fn decode_as<'a>(packet: QuorumPacket<'a>, own: impl FnOnce(&'a [u8]) -> B) -> Result<Self, DecodeError> {
         let kind = PacketType::from_i32(packet.kind);
         Ok(match kind {
             Some(PacketType::FollowerInfo) => Self::FollowerInfo {
@@ -377,7 +378,7 @@ mod tests {
     }
 
     fn message<'a>(body: &'a [u8], ids: &[(&str, &str)]) -> impl Strategy<Value = LearnerMessage<&'a [u8]>> + use<'a> {
-        let authinfo: Vec<_> = ids.iter().map(|(scheme, id)| Id::new(scheme, id)).collect();
+        let authinfo: Arc<[_]> = ids.iter().map(|(scheme, id)| Id::new(scheme, id)).collect();
         let epoch = || (0..0x8000_0000_u32).prop_map(Epoch);
         let info = || {
             (any::<i64>(), any::<i32>(), any::<Option<i64>>()).prop_map(|(sid, protocol_version, version)| {

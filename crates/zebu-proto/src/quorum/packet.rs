@@ -1,5 +1,6 @@
 //! Packets on the quorum port.
 
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
@@ -120,7 +121,7 @@ pub struct QuorumPacket<'a> {
     /// The packet's data, in a format that depends on the type; `None` for null.
     pub data: Option<&'a [u8]>,
     /// The identities of the client that sent the request; `None` for null.
-    pub authinfo: Option<Vec<Id>>,
+    pub authinfo: Option<Arc<[Id]>>,
 }
 
 impl<'a> QuorumPacket<'a> {
@@ -134,20 +135,37 @@ impl<'a> QuorumPacket<'a> {
     /// If a length is out of range, the identities are longer than [`AUTHINFO_BYTES_MAX`], or a part of an identity is
     /// null. The connection must be closed.
     pub fn decode(bytes: &'a [u8], data_bytes_max: usize) -> Result<Option<(Self, usize)>, DecodeError> {
+        Self::decode_next(bytes, data_bytes_max, &mut None)
+    }
+
+    /// Like [`QuorumPacket::decode`], but consecutive requests with equal identities share one copy of them. `last_ids`
+    /// remembers that copy from one call to the next.
+    ///
+    /// # Errors
+    /// See [`QuorumPacket::decode`].
+    pub fn decode_next(
+        bytes: &'a [u8],
+        data_bytes_max: usize,
+        last_ids: &mut Option<Arc<[Id]>>,
+    ) -> Result<Option<(Self, usize)>, DecodeError> {
         let mut reader = Reader::new(bytes);
-        match Self::read(&mut reader, data_bytes_max) {
+        match Self::read(&mut reader, data_bytes_max, last_ids) {
             Ok(packet) => Ok(Some((packet, reader.offset()))),
             Err(error) if error.kind == DecodeErrorKind::Short => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn read(reader: &mut Reader<'a>, data_bytes_max: usize) -> Result<Self, DecodeError> {
+    fn read(
+        reader: &mut Reader<'a>,
+        data_bytes_max: usize,
+        last_ids: &mut Option<Arc<[Id]>>,
+    ) -> Result<Self, DecodeError> {
         Ok(Self {
             kind: reader.int("type")?,
             zxid: Zxid(reader.long("zxid")?),
             data: reader.bounded_buffer("data", data_bytes_max)?,
-            authinfo: read_authinfo(reader, data_bytes_max)?,
+            authinfo: read_authinfo(reader, data_bytes_max, last_ids)?,
         })
     }
 
@@ -215,11 +233,23 @@ pub(super) fn encode_authinfo(out: &mut impl Write, authinfo: Option<&[Id]>) {
 }
 
 /// Reads a packet's client identities. Nothing is allocated until all of them have arrived.
-fn read_authinfo(reader: &mut Reader<'_>, string_bytes_max: usize) -> Result<Option<Vec<Id>>, DecodeError> {
+fn read_authinfo(
+    reader: &mut Reader<'_>,
+    string_bytes_max: usize,
+    last_ids: &mut Option<Arc<[Id]>>,
+) -> Result<Option<Arc<[Id]>>, DecodeError> {
     let Some(count) = reader.count("authinfo")? else {
         return Ok(None);
     };
-    skip_authinfo(&mut reader.clone(), count, string_bytes_max)?;
+    let mut end = reader.clone();
+    skip_authinfo(&mut end, count, string_bytes_max)?;
+    if last_ids
+        .as_ref()
+        .is_some_and(|ids| ids.len() == count && starts_with_ids(reader.clone(), ids))
+    {
+        *reader = end;
+        return Ok(last_ids.clone());
+    }
     let mut ids = Vec::with_capacity(reader.capacity(count, ID_BYTES_MIN));
     for _ in 0..count {
         ids.push(Id {
@@ -227,7 +257,14 @@ fn read_authinfo(reader: &mut Reader<'_>, string_bytes_max: usize) -> Result<Opt
             id: reader.required_string("id")?.into_owned(),
         });
     }
-    Ok(Some(ids))
+    *last_ids = Some(ids.into());
+    Ok(last_ids.clone())
+}
+
+/// Returns whether the next bytes in `reader` are the encoding of `ids`.
+fn starts_with_ids(mut reader: Reader<'_>, ids: &[Id]) -> bool {
+    let mut is_next = |text: &str| reader.buffer("authinfo") == Ok(Some(text.as_bytes()));
+    ids.iter().all(|id| is_next(&id.scheme) && is_next(&id.id))
 }
 
 /// Skips over the client identities. Does not allocate, because an incomplete packet is decoded again each time more
@@ -348,6 +385,30 @@ mod tests {
             prop_assert_eq!(QuorumPacket::decode(&bytes[..cut.index(len)], 40), Ok(None));
             bytes.push(9);
             prop_assert_eq!(QuorumPacket::decode(&bytes, 40), Ok(Some((packet, len))));
+        }
+    }
+
+    #[test]
+    fn identities_are_shared_only_if_they_are_equal() {
+        let ids = [("ip", "a"), ("ip", "b"), ("ip", "ab"), ("ipa", ""), ("sasl", "a")];
+        let ids = ids.map(|(scheme, id)| Id::new(scheme, id));
+        let lists: Vec<&[Id]> = ids.windows(1).chain(ids.windows(2)).chain([&ids[..0]]).collect();
+        for &before in &lists {
+            for authinfo in lists.iter().map(|&list| Some(Arc::from(list))).chain([None]) {
+                let packet = QuorumPacket {
+                    kind: 1,
+                    zxid: Zxid(0),
+                    data: None,
+                    authinfo,
+                };
+                let (bytes, before) = (encoded(&packet), Arc::<[Id]>::from(before));
+                let (decoded, len) = QuorumPacket::decode_next(&bytes, 40, &mut Some(before.clone()))
+                    .unwrap()
+                    .unwrap();
+                assert_eq!((&decoded, len), (&packet, bytes.len()));
+                let is_shared = decoded.authinfo.is_some_and(|ids| Arc::ptr_eq(&ids, &before));
+                assert_eq!(is_shared, packet.authinfo == Some(before));
+            }
         }
     }
 }

@@ -427,7 +427,13 @@ fn requests_are_forwarded_with_the_client_s_identities() {
                 op,
                 body,
                 authinfo,
-            }) => (session, cxid, OpCode::from_i32(op).unwrap(), body.to_vec(), authinfo),
+            }) => (
+                session,
+                cxid,
+                OpCode::from_i32(op).unwrap(),
+                body.to_vec(),
+                authinfo.map(|ids| ids.to_vec()),
+            ),
             _ => panic!("REQUEST is a learner's"),
         };
         let ip = Id::new("ip", "127.0.0.1");

@@ -11,6 +11,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use zebu_member::{Route, decode_leaders};
+use zebu_node::Arena;
 use zebu_proto::jute::Write as _;
 use zebu_proto::quorum::{HostPort, LeaderMessage, QuorumPacket, SnapshotPart, SnapshotStream};
 use zebu_proto::snapshot::END_MARK;
@@ -196,13 +197,14 @@ impl Task {
         let bytes_max = self.shared.packet_bytes_max();
         let mut buffer = BytesMut::with_capacity(READ_BYTES);
         buffer.extend_from_slice(already_received);
+        let mut arena = Arena::default();
         loop {
             loop {
                 let mut messages = Vec::new();
                 let mut tree_at = None;
                 let before = buffer.len();
                 while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(invalid)? {
-                    let message = decode_leaders(&packet).map_err(invalid)?;
+                    let message = decode_leaders(&packet, &mut arena).map_err(invalid)?;
                     buffer.advance(used);
                     if let LeaderMessage::Snap { zxid } = &message {
                         tree_at = Some(*zxid);

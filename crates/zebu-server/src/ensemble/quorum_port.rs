@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use zebu_member::{LearnerPort, ack_includes, decode_learners};
+use zebu_node::Arena;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, LearnerMessage, QuorumPacket};
 use zebu_tls::PeerCertificate;
@@ -391,12 +392,15 @@ impl Learner {
         // Accept only short packets until the learner has identified itself. This limits the memory that unidentified
         // programs can use.
         let mut bytes_max = INTRODUCTION_BYTES_MAX;
+        let (mut arena, mut last_ids) = (Arena::default(), None);
         loop {
             let mut messages = Vec::new();
             let (mut packets, mut requests) = (0, 0);
             let before = buffer.len();
-            while let Some((packet, used)) = QuorumPacket::decode(buffer, bytes_max).map_err(invalid)? {
-                let message = decode_learners(packet).map_err(invalid)?;
+            while let Some((packet, used)) =
+                QuorumPacket::decode_next(buffer, bytes_max, &mut last_ids).map_err(invalid)?
+            {
+                let message = decode_learners(packet, &mut arena).map_err(invalid)?;
                 buffer.advance(used);
                 packets += 1;
                 requests += u64::from(matches!(message, LearnerMessage::Request { .. }));

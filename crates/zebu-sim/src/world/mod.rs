@@ -20,7 +20,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_member::Route;
-use zebu_node::ConnId;
+use zebu_node::{Arena, ConnId};
 use zebu_proto::quorum::{ConfigVersion, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::StoreError;
@@ -185,6 +185,8 @@ pub(crate) struct World {
     now: u64,
     serial: u64,
     queue: Queue<Event>,
+    /// Memory for decoded messages between servers.
+    arena: Arena,
     servers: Vec<Server>,
     /// The newest configuration that has taken effect.
     config: Arc<QuorumConfig>,
@@ -263,6 +265,7 @@ impl World {
             now: 1000,
             serial: 0,
             queue: Queue::new(),
+            arena: Arena::default(),
             servers,
             config,
             configs: BTreeSet::new(),

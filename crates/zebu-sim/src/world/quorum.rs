@@ -235,7 +235,7 @@ impl World {
             Parcel::Packet(packet) if is_to_leader => {
                 let mut said = Vec::with_capacity(1);
                 for packet in self.arrived_with(id, is_to_leader, packet) {
-                    let message = decode_learners(packet.read());
+                    let message = decode_learners(packet.read(), &mut self.arena);
                     let message = message.unwrap_or_else(|error| panic!("{packet:?} cannot be read: {error}"));
                     if let LearnerMessage::Revalidate { session, .. } = &message {
                         self.note_end(to, *session);
@@ -250,7 +250,7 @@ impl World {
             Parcel::Packet(packet) => {
                 let mut said = Vec::with_capacity(1);
                 for packet in self.arrived_with(id, is_to_leader, packet) {
-                    let message = decode_leaders(&packet.read());
+                    let message = decode_leaders(&packet.read(), &mut self.arena);
                     let mut message = message.unwrap_or_else(|error| panic!("{packet:?} cannot be read: {error}"));
                     if let LeaderMessage::Revalidate { session, .. } = &message {
                         self.revalidation_answered(id, *session)?;
