@@ -162,7 +162,7 @@ pub const STEPS: &[Step] = &[
             Need::MavenZooKeeper,
             Need::MavenZooKeeper38,
         ],
-        machine: Machine::Alone("starts one server after the other, which keeps all cores busy"),
+        machine: Machine::Alone("starts many Java servers, which keeps all cores busy"),
         run: interop::datadir::run,
     },
     Step {

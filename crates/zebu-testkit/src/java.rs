@@ -60,15 +60,28 @@ impl JavaVersion {
     }
 }
 
+/// JVM options for short runs. A JVM that exits after a few seconds is faster without its optimizing compiler (C2).
+pub const FAST_START: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
+
 /// Options for starting a JVM.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct JavaOptions {
     /// Fixed heap size in MiB (`-Xms` and `-Xmx`). `None` lets the JVM choose the size.
     pub heap_mib: Option<u32>,
     /// System properties, without the `-D`.
     pub properties: Vec<(String, String)>,
-    /// Additional JVM options, passed unchanged.
+    /// Additional JVM options, passed unchanged. The default is [`FAST_START`], which benchmarks must replace.
     pub jvm_flags: Vec<String>,
+}
+
+impl Default for JavaOptions {
+    fn default() -> Self {
+        Self {
+            heap_mib: None,
+            properties: Vec::new(),
+            jvm_flags: FAST_START.map(str::to_owned).into(),
+        }
+    }
 }
 
 /// Returns a command that runs the class `main` from the given ZooKeeper version. The caller appends the arguments.

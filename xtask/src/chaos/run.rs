@@ -119,12 +119,10 @@ fn setup() -> Setup {
             .into(),
         java: JavaOptions {
             heap_mib: Some(192),
-            jvm_flags: ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-                .map(str::to_owned)
-                .into(),
             properties: PROPERTIES
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
+            ..JavaOptions::default()
         },
         ..Setup::default()
     }

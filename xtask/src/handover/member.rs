@@ -14,7 +14,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use super::trace;
 use super::voters::MEMBER;
 use crate::context::Context;
-use crate::interop::datadir::dump::FAST_START;
 use crate::java::{self, JavaOptions, JavaVersion};
 use crate::process::Process;
 use crate::server::Product;
@@ -174,7 +173,6 @@ impl Host {
         class_path.push(":");
         class_path.push(version.class_path(workspace)?);
         command
-            .args(FAST_START)
             .args(["-Dzookeeper.jmx.log4j.disable=true", "-cp"])
             .arg(class_path);
         // Skip the first two arguments (the class path option and its value), because the class path is already set.
@@ -297,7 +295,6 @@ impl Traced {
             Product::Java(version) => {
                 let options = JavaOptions {
                     heap_mib: Some(128),
-                    jvm_flags: FAST_START.map(str::to_owned).to_vec(),
                     ..JavaOptions::default()
                 };
                 java::command(workspace, version, &options, java::SERVER_MAIN)?

@@ -33,7 +33,7 @@ use zebu_testkit::server::{Product, Server, ServerConfig};
 use crate::interop::log_file;
 use crate::runner::side_by_side;
 pub(crate) use dump::copy_folder;
-use dump::{Dump, FAST_START, Loader};
+use dump::{Dump, Loader};
 use load::{Lists, Load, SUPER_DIGEST};
 
 const Z: Product = Product::Zebu;
@@ -141,17 +141,13 @@ const CHAINS: &[Chain] = &[
 /// Name prefix for files that zebu has not finished writing.
 const UNFINISHED: &str = "zebu-tmp.";
 
-/// Number of data directories tested in parallel. A JVM spends half of its startup time waiting for the disk, so a
-/// second test can use the CPU meanwhile.
-const LANES: usize = 2;
-
 /// Runs the suite as a step of `cargo xtask test`. Each comparison is one check.
 ///
 /// # Errors
 /// When the program that loads data directories cannot be built.
 pub fn run(context: &Context) -> Result<Tally> {
     let loader = Loader::build(context)?;
-    let tallies = side_by_side(LANES, CHAINS, |_, chain| judge(context, &loader, chain));
+    let tallies = side_by_side(CHAINS.len(), CHAINS, |_, chain| judge(context, &loader, chain));
     Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
 }
 
@@ -232,7 +228,6 @@ impl Journey {
             .line("maxSessionTimeout=2000000");
         config.tick_ms = 500;
         config.java.heap_mib = Some(256);
-        config.java.jvm_flags = FAST_START.map(str::to_owned).to_vec();
         config.lines.extend(chain.lines.iter().map(|line| (*line).to_owned()));
         if chain.separate_log {
             config = config.line(format!("dataLogDir={}", dir.join("log").display()));

@@ -286,10 +286,7 @@ fn properties(workspace: &Workspace, product: Product, logs: &Path) -> Result<Ve
         Product::Java(version) => {
             let options = JavaOptions {
                 heap_mib: Some(64),
-                properties: Vec::new(),
-                jvm_flags: ["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
-                    .map(str::to_owned)
-                    .into(),
+                ..JavaOptions::default()
             };
             java::command(workspace, version, &options, java::SERVER_MAIN)?
         }

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use super::agreement::{self, Digests};
 use super::figures::{self, Span, Step};
 use crate::context::Context;
-use crate::interop::datadir::dump::{self, Loader};
+use crate::interop::datadir::dump::Loader;
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::history::Record;
 use zebu_testkit::java::{JavaOptions, JavaVersion};
@@ -63,10 +63,10 @@ pub(super) fn run(
             .into(),
         java: JavaOptions {
             heap_mib: Some(192),
-            jvm_flags: dump::FAST_START.map(str::to_owned).into(),
             properties: PROPERTIES
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
+            ..JavaOptions::default()
         },
         ..Setup::default()
     };

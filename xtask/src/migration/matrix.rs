@@ -317,10 +317,10 @@ pub(super) fn setup(local_sessions: bool) -> Setup {
         lines,
         java: JavaOptions {
             heap_mib: Some(192),
-            jvm_flags: dump::FAST_START.map(str::to_owned).into(),
             properties: PROPERTIES
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .into(),
+            ..JavaOptions::default()
         },
         ..Setup::default()
     }

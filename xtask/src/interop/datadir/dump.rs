@@ -12,12 +12,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::context::Context;
 use zebu_testkit::client::{Acl, Answer, Op, Session, Stat};
-use zebu_testkit::java::JavaVersion;
+use zebu_testkit::java::{FAST_START, JavaVersion};
 
 use super::load::SUPER;
-
-/// JVM options for short runs. A JVM that exits after a few seconds is faster without its optimizing compiler (C2).
-pub(crate) const FAST_START: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
 
 /// Maximum number of differences to show, because one fault can cause many.
 const SHOWN_MAX: usize = 6;

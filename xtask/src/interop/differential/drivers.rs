@@ -80,7 +80,13 @@ fn java(context: &Context, source: &Path, built: &Path, version: JavaVersion) ->
     class_path.push(&library);
     Ok(Driver {
         name,
-        program: vec!["java".into(), "-cp".into(), class_path, "Drive".into()],
+        program: vec![
+            "java".into(),
+            "-XX:TieredStopAtLevel=1".into(),
+            "-cp".into(),
+            class_path,
+            "Drive".into(),
+        ],
         profiles: &["full"],
         takes_profile: false,
     })

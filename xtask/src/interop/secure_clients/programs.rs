@@ -55,6 +55,7 @@ fn java(context: &Context, source: &Path, built: &Path, name: &'static str, vers
     class_path.push(&libraries);
     let start = vec![
         "java".into(),
+        "-XX:TieredStopAtLevel=1".into(),
         "-Dfile.encoding=UTF-8".into(),
         "-cp".into(),
         class_path,
