@@ -57,20 +57,17 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     thread::scope(|scope| {
         // Installation mostly waits for downloads, so run it in the background while steps without prerequisites start.
         scope.spawn(|| LazyLock::force(&installation));
-        let (screen, mut before, mut background) = (&screen, installations, Vec::new());
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {
                 LazyLock::force(&installation);
             }
-            let run = move || run_group(workspace, screen, group, before, total);
-            match group[0].machine {
-                Machine::Background(_) => background.push(scope.spawn(run)),
-                _ => reports.extend(run()),
-            }
-            before += group.len();
-        }
-        for thread in background {
-            reports.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            reports.extend(run_group(
+                workspace,
+                &screen,
+                group,
+                installations + reports.len(),
+                total,
+            ));
         }
     });
     reports.splice(..0, installation.clone());
@@ -81,7 +78,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
 /// Runs a group of steps concurrently. `before` counts the earlier steps and `total` all steps, for progress output.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
-        [step] if !matches!(step.machine, Machine::Background(_)) => Printing::AtOnce,
+        [_] => Printing::AtOnce,
         _ => Printing::AtTheEnd,
     };
     let run = |index: usize, step: &&Step| {
@@ -110,7 +107,7 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
         match (one.machine, next.machine) {
             (Machine::Spare(_), _) => steps::STEPS.windows(2).any(are_neighbours),
             (Machine::Shared(_), Machine::Shared(_)) => true,
-            (Machine::Alone(_) | Machine::Shared(_) | Machine::Background(_), _) => false,
+            (Machine::Alone(_) | Machine::Shared(_), _) => false,
         }
     })
 }
@@ -227,7 +224,6 @@ pub fn list() {
             Machine::Alone(reason) => println!("{:20}   runs alone: {reason}", ""),
             Machine::Shared(reason) => println!("{:20}   can run beside others: {reason}", ""),
             Machine::Spare(reason) => println!("{:20}   runs beside the next step: {reason}", ""),
-            Machine::Background(reason) => println!("{:20}   runs beside the later steps: {reason}", ""),
         }
         for need in step.needs {
             println!("{:20}   needs {}", "", need.what());

@@ -37,8 +37,6 @@ pub enum Machine {
     Shared(&'static str),
     /// The step only compiles code. It runs alongside the next step, at the lowest priority.
     Spare(&'static str),
-    /// Like `Spare`, but later steps do not wait for this one, because they do not need its output.
-    Background(&'static str),
 }
 
 /// All steps, in the order they run.
@@ -63,6 +61,13 @@ pub const STEPS: &[Step] = &[
         needs: &[Need::Rustfmt],
         machine: Machine::Alone("takes a second"),
         run: |context| cargo(context, "fmt --all --check"),
+    },
+    Step {
+        name: "servers",
+        what: "zebu and the Java servers start, stop, and start again on their data",
+        needs: &[Need::Java, Need::DebianZooKeeper, Need::MavenZooKeeper],
+        machine: Machine::Alone("if no server starts, the steps after this one are pointless"),
+        run: interop::servers::run,
     },
     Step {
         name: "admin",
@@ -114,13 +119,6 @@ pub const STEPS: &[Step] = &[
         run: interop::metrics::run,
     },
     Step {
-        name: "servers",
-        what: "zebu and the Java servers start, stop, and start again on their data",
-        needs: &[Need::Java, Need::DebianZooKeeper, Need::MavenZooKeeper],
-        machine: Machine::Shared("waits for servers and JVMs to start"),
-        run: interop::servers::run,
-    },
-    Step {
         name: "differential",
         what: "Java, C, Go and raw-socket clients get the same answers from zebu as from Java 3.9 and 3.8.0",
         needs: &[
@@ -133,13 +131,6 @@ pub const STEPS: &[Step] = &[
         ],
         machine: Machine::Alone("an event that arrives late looks like a difference"),
         run: interop::differential::run,
-    },
-    Step {
-        name: "lint",
-        what: "clippy finds nothing in any target",
-        needs: &[Need::Clippy],
-        machine: Machine::Background("the steps that kill servers often wait for a restart"),
-        run: |context| cargo_in_spare_time(context, "clippy --workspace --all-targets --locked -- -D warnings"),
     },
     Step {
         name: "crash",
@@ -208,6 +199,13 @@ pub const STEPS: &[Step] = &[
         needs: &[Need::Java, Need::DebianZooKeeper, Need::MavenZooKeeper],
         machine: Machine::Alone("measures how long clients wait"),
         run: migration::reconfiguration::step,
+    },
+    Step {
+        name: "lint",
+        what: "clippy finds nothing in any target",
+        needs: &[Need::Clippy],
+        machine: Machine::Spare("the last steps mostly wait"),
+        run: |context| cargo_in_spare_time(context, "clippy --workspace --all-targets --locked -- -D warnings"),
     },
     Step {
         name: "java-clients",
