@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Host, LearnerKey, NodeRole, SessionRequest, Stopped};
+use zebu_node::{Arena, Host, LearnerKey, NodeRole, SessionRequest, Stopped};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{OpCode, SessionId};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
@@ -20,6 +20,8 @@ pub(crate) struct Leading {
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
     next_sync: u64,
+    /// Memory for the transactions that this server proposes.
+    arena: Arena,
     /// The value of `Leader::membership_number` when the membership was last passed to the `Node`. If the number has
     /// changed since then, so has the membership.
     pub(crate) known_membership: Option<u64>,
@@ -57,9 +59,9 @@ enum SyncFor {
 impl<O: Outside> Member<O> {
     /// Sends the learners all transactions that this leader has created but not proposed yet.
     pub(crate) fn propose(&mut self, out: &mut O) -> Result<(), Stopped> {
-        if self.node.role() != NodeRole::Leading {
+        let (Duty::Leading(leading), NodeRole::Leading) = (&mut self.duty, self.node.role()) else {
             return Ok(());
-        }
+        };
         if let Some(refusal) = self.node.take_refusal() {
             out.note(Event::ReconfigRefused(&refusal));
         }
@@ -67,7 +69,7 @@ impl<O: Outside> Member<O> {
         let proposals: Vec<Proposal> = prepared
             .map(|(zxid, txn)| Proposal {
                 zxid,
-                txn: self.arena.copy(txn),
+                txn: leading.arena.copy(txn),
             })
             .collect();
         // Handle pending `sync` requests before proposing new transactions, because a client's `sync` must take effect

@@ -7,8 +7,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use zebu_node::{
-    Arena, ClientRequests, Close, ConnId, Host, LogBatch, Node, NodeRole, Now, Outputs as _, PendingConnect,
-    Punctuality, RestoreStep, Stopped,
+    ClientRequests, Close, ConnId, Host, LogBatch, Node, NodeRole, Now, Outputs as _, PendingConnect, Punctuality,
+    RestoreStep, Stopped,
 };
 use zebu_proto::quorum::{ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
@@ -77,8 +77,6 @@ pub struct Member<O: Outside> {
     effects: VecDeque<Effect>,
     /// An empty list, kept to reuse its memory.
     spare: Vec<Effect>,
-    /// Memory for the transactions that this server proposes.
-    pub(crate) arena: Arena,
     /// The last ensemble configuration received from another server, in both serialized and decoded form.
     pub(crate) last_read: Option<(Vec<u8>, Arc<QuorumConfig>)>,
     /// The committed ensemble configuration, in the serialized form that is sent to other servers.
@@ -140,7 +138,6 @@ impl<O: Outside> Member<O> {
             duty: Duty::Settling(Settling::default()),
             effects: VecDeque::new(),
             spare: Vec::new(),
-            arena: Arena::default(),
             last_read: None,
             was_member: config.was_member,
             is_disk_behind: false,
