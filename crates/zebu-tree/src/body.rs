@@ -212,7 +212,7 @@ impl<'a> Body<'a> {
     }
 
     /// Decodes only the node's name.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decode_name(bytes: &'a [u8]) -> &'a [u8] {
         let children_bytes = if bytes[0] & HAS_CHILDREN == 0 { 0 } else { 24 };
         Rest(&bytes[1 + children_bytes..]).short_bytes()
@@ -279,6 +279,7 @@ impl<'a> Rest<'a> {
         u32::try_from(self.number()).expect("written from 32 bits")
     }
 
+    #[inline(always)]
     fn short_bytes(&mut self) -> &'a [u8] {
         let len = usize::try_from(self.number()).expect("written from a length");
         let (bytes, rest) = self.0.split_at(len);

@@ -45,7 +45,12 @@ pub(crate) fn prefix_of_bytes(path: &[u8], data: &[u8]) -> u32 {
 
 /// Computes a node's digest from its metadata and the CRC-32 of its path and data ([`prefix`]).
 pub(crate) fn node(prefix: u32, stat: &StatPersisted) -> u64 {
+    checksum(prefix, stat).into()
+}
+
+/// Like [`node`], but does not widen the result to the 64 bits of a tree digest.
+pub(crate) fn checksum(prefix: u32, stat: &StatPersisted) -> u32 {
     let mut hasher = Hasher::new_with_initial(prefix);
     hasher.update(&stat.digest_block());
-    u64::from(hasher.finalize())
+    hasher.finalize()
 }

@@ -88,7 +88,7 @@ impl Heap {
     }
 
     /// Returns a block's contents, including trailing padding.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn bytes(&self, block: Block) -> &[u8] {
         if block.0 & LARGE != 0 {
             return self.large[(block.0 & !LARGE) as usize].as_deref().unwrap_or_default();

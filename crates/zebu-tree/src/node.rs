@@ -168,12 +168,35 @@ impl Nodes {
 
     /// Returns the child of `parent` with this name.
     pub(crate) fn find(&self, parent: Slot, name: &[u8]) -> Option<Slot> {
+        self.find_among(self.children(parent), name).map(|(slot, _)| slot)
+    }
+
+    /// Returns the node at `path`, which is given without its leading slash.
+    pub(crate) fn find_path(&self, mut path: &[u8]) -> Option<Slot> {
+        let mut parent = self.bytes(ROOT);
+        loop {
+            // Every request runs this code. Path components are short, so a simple loop over the bytes is fastest.
+            let end = path.iter().position(|byte| *byte == b'/').unwrap_or(path.len());
+            let (slot, body) = self.find_among(Body::decode_children(parent), &path[..end])?;
+            let Some(rest) = path.get(end + 1..) else {
+                return Some(slot);
+            };
+            (parent, path) = (body, rest);
+        }
+    }
+
+    /// Returns the slot and the encoded body of the child with this name.
+    #[inline(always)]
+    fn find_among(&self, children: Children, name: &[u8]) -> Option<(Slot, &[u8])> {
         let hash = self.hash(name);
-        let mut at = self.tables.chain(self.children(parent), hash);
+        let mut at = self.tables.chain(children, hash);
         while at != NONE {
             let link = self.slots.link(at);
-            if link.hash == hash && Body::decode_name(self.heap.bytes(link.body)) == name {
-                return Some(at);
+            if link.hash == hash {
+                let body = self.heap.bytes(link.body);
+                if Body::decode_name(body) == name {
+                    return Some((at, body));
+                }
             }
             at = link.next;
         }

@@ -1,16 +1,11 @@
 //! Checks write requests against the tree and the transactions in flight, and creates their transactions.
 
 use alloc::borrow::ToOwned;
-use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::hash::BuildHasher;
-use core::mem;
 
 use foldhash::quality::FixedState;
-use hashbrown::{HashTable, hash_table};
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnDigest, TxnHeader, TxnRecord};
 use zebu_proto::{
@@ -18,12 +13,13 @@ use zebu_proto::{
     WallMillis, Xid, Zxid, path,
 };
 
+use self::records::Records;
 use crate::apply::signed;
-use crate::hash::SeededMap;
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Settings, Tree, access, digest, is_too_deep, quota};
 
 mod exact;
+mod records;
 mod sessions;
 
 /// The client that sent a request, and the zxid and time of the resulting transaction.
@@ -45,45 +41,19 @@ pub struct RequestContext<'a> {
 
 /// The changes that prepared transactions will make to the tree when they are applied.
 pub struct Pending {
-    records: HashTable<Record>,
+    /// The state of each changed node, or `None` if the node will be deleted.
+    records: Records<Option<NodeState>>,
     hash: FixedState,
     owner_rules: OwnerRules,
-    /// A queue of lookup keys for `records`, oldest first. A key can be stale, because its record may have been
-    /// replaced or removed.
-    order: VecDeque<Place>,
-    /// For each session, the ephemeral nodes that prepared transactions create or change, oldest first. Each node is
-    /// identified by the hash of its path. Sessions without such nodes have no entry.
-    owned: SeededMap<SessionId, VecDeque<u64>>,
-    /// Zxid of the last applied transaction, as reported to [`Pending::applied`].
-    applied: Zxid,
     /// Tree digest after the last prepared transaction.
     digest: u64,
-    undo: Undo,
+    /// Tree digest before the current request.
+    digest_before: u64,
     /// Remaining byte budget for expanding the ACLs in the current request. Each `auth` entry is replaced with the
     /// client's identities, which makes the transaction larger.
     room: usize,
     /// Initial value of `room` for each request.
     room_max: usize,
-}
-
-/// Reference to a record.
-#[derive(Clone, Copy)]
-struct Place {
-    zxid: Zxid,
-    /// Hash of the path.
-    hash: u64,
-    /// The session that owns the node, if the node is ephemeral.
-    owner: Option<SessionId>,
-}
-
-/// The state of a node after a prepared transaction that changes it.
-struct Record {
-    path: Arc<str>,
-    /// Hash of the path.
-    hash: u64,
-    zxid: Zxid,
-    /// `None` if the node was deleted.
-    state: Option<NodeState>,
 }
 
 /// The node properties needed to validate later requests.
@@ -96,7 +66,7 @@ struct NodeState {
     digest_prefix: u32,
     /// The node's contribution to the tree digest. `None` until it has been computed and added to the digest by
     /// [`Pending::count_in`].
-    digest: Option<u64>,
+    digest: Option<u32>,
 }
 
 impl NodeState {
@@ -120,28 +90,12 @@ impl NodeState {
     }
 
     /// Computes the node's contribution to the tree digest.
-    fn digest_at(&self, path: &str) -> u64 {
+    fn digest_at(&self, path: &str) -> u32 {
         match digest::covers(path) {
-            true => digest::node(self.digest_prefix, &self.stat),
+            true => digest::checksum(self.digest_prefix, &self.stat),
             false => 0,
         }
     }
-}
-
-/// Information for undoing the changes made by the current request.
-#[derive(Default)]
-struct Undo {
-    replaced: Vec<Replaced>,
-    digest: u64,
-}
-
-/// An undo entry. Holds a node's pending state from before the current request changed it.
-struct Replaced {
-    path: Arc<str>,
-    /// Hash of the path.
-    hash: u64,
-    /// The zxid and node state that were pending for `path` before the change. `None` if nothing was pending for it.
-    before: Option<(Zxid, Option<NodeState>)>,
 }
 
 type Prepared = Result<Txn, ErrorCode>;
@@ -150,15 +104,13 @@ impl Pending {
     /// Creates the pending state for a tree with no transactions in flight.
     #[must_use]
     pub fn new(tree: &Tree) -> Self {
+        let hash = FixedState::with_seed(tree.settings().hash_seed);
         Self {
-            records: HashTable::new(),
-            hash: FixedState::with_seed(tree.settings().hash_seed),
+            records: Records::new(&hash),
+            hash,
             owner_rules: tree.settings().owner_rules,
-            order: VecDeque::new(),
-            owned: SeededMap::with_hasher(FixedState::with_seed(tree.settings().hash_seed)),
-            applied: Zxid(i64::MIN),
             digest: tree.digest(),
-            undo: Undo::default(),
+            digest_before: tree.digest(),
             room: 0,
             room_max: tree.settings().record_bytes_max(),
         }
@@ -199,8 +151,7 @@ impl Pending {
     /// Undoes the transaction that was just prepared, and returns an error transaction to use in its place. The request
     /// then fails with `error`.
     pub fn refuse_last(&mut self, context: &RequestContext<'_>, error: ErrorCode) -> TxnRecord {
-        self.rollback(0);
-        self.digest = self.undo.digest;
+        self.rollback();
         self.refuse(context, error)
     }
 
@@ -225,36 +176,24 @@ impl Pending {
     /// Returns the number of nodes that will change when the prepared transactions are applied.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.records.len()
+        self.records.iter().count()
     }
 
     /// Forgets the pending changes of all transactions up to `zxid`. Call this once they have been applied.
     pub fn applied(&mut self, zxid: Zxid) {
-        self.applied = zxid;
-        while let Some(place) = self.order.front().copied()
-            && place.zxid <= zxid
-        {
-            self.order.pop_front();
-            // Compare the full hash here, because the hash table matches candidates on only a few bits of it.
-            let is_it = |record: &Record| record.hash == place.hash && record.zxid == place.zxid;
-            if let Ok(entry) = self.records.find_entry(place.hash, is_it) {
-                entry.remove();
-            }
-            if let Some(owner) = place.owner
-                && let hashbrown::hash_map::Entry::Occupied(mut owned) = self.owned.entry(owner)
-            {
-                owned.get_mut().pop_front();
-                if owned.get().is_empty() {
-                    owned.remove();
-                }
-            }
-        }
+        self.records.applied(zxid);
     }
 
     fn begin(&mut self) {
         self.room = self.room_max;
-        self.undo.replaced.clear();
-        self.undo.digest = self.digest;
+        self.records.begin();
+        self.digest_before = self.digest;
+    }
+
+    /// Undoes the changes of the current request.
+    fn rollback(&mut self) {
+        self.records.rollback();
+        self.digest = self.digest_before;
     }
 
     fn record(&self, settings: &Settings, context: &RequestContext<'_>, prepared: Prepared) -> TxnRecord {
@@ -283,17 +222,8 @@ impl Pending {
 
     // Reading and writing records.
 
-    fn find(&self, path: &str) -> Option<&Record> {
-        if self.records.is_empty() {
-            return None;
-        }
-        let path = canonical(path);
-        self.records
-            .find(self.hash.hash_one(path), |record| &*record.path == path)
-    }
-
     fn node(&self, tree: &Tree, path: &str) -> Option<NodeState> {
-        if let Some(record) = self.find(path) {
+        if let Some(record) = self.records.find(path) {
             return record.state.clone();
         }
         let state = tree.node(path)?.state(path);
@@ -308,77 +238,21 @@ impl Pending {
     }
 
     fn put(&mut self, zxid: Zxid, path: &str, state: Option<NodeState>) {
-        let path = canonical(path);
-        let hash = self.hash.hash_one(path);
         let owner = state.as_ref().and_then(|state| self.session_of(state));
-        let is_it = |other: &Record| &*other.path == path;
-        let (record, before) = match self.records.entry(hash, is_it, |other| other.hash) {
-            hash_table::Entry::Occupied(entry) => {
-                let record = entry.into_mut();
-                let before = (
-                    mem::replace(&mut record.zxid, zxid),
-                    mem::replace(&mut record.state, state),
-                );
-                (record, Some(before))
-            }
-            hash_table::Entry::Vacant(entry) => {
-                let record = Record {
-                    path: path.into(),
-                    hash,
-                    zxid,
-                    state,
-                };
-                (entry.insert(record).into_mut(), None)
-            }
-        };
-        let path = record.path.clone();
-        self.undo.replaced.push(Replaced { path, hash, before });
-        self.order.push_back(Place { zxid, hash, owner });
-        if let Some(owner) = owner {
-            self.owned.entry(owner).or_default().push_back(hash);
-        }
-    }
-
-    /// Undoes the most recent changes, until `mark` entries remain in the undo log. This leaves stale keys in the
-    /// `order` and `owned` queues. They are harmless, because the code that reads those queues checks each key against
-    /// the current records.
-    fn rollback(&mut self, mark: usize) {
-        while self.undo.replaced.len() > mark {
-            let Some(Replaced { path, hash, before }) = self.undo.replaced.pop() else {
-                break;
-            };
-            // The undone change may have replaced an earlier pending change to the same node. Put the earlier change
-            // back, unless it has been applied in the meantime. In that case, the tree already has the right state.
-            let before = before.filter(|(zxid, _)| *zxid > self.applied);
-            if let Ok(mut entry) = self.records.find_entry(hash, |record| record.path == path) {
-                match before {
-                    Some((zxid, state)) => {
-                        *entry.get_mut() = Record {
-                            path,
-                            hash,
-                            zxid,
-                            state,
-                        }
-                    }
-                    None => {
-                        entry.remove();
-                    }
-                }
-            }
-        }
+        self.records.put(zxid, path, owner, state);
     }
 
     /// Subtracts a node's contribution from the tree digest.
     fn count_out(&mut self, path: &str, state: &NodeState) {
         let digest = state.digest.unwrap_or_else(|| state.digest_at(path));
-        self.digest = self.digest.wrapping_sub(digest);
+        self.digest = self.digest.wrapping_sub(digest.into());
     }
 
     /// Adds a new or changed node's contribution to the tree digest.
     fn count_in(&mut self, path: &str, state: &mut NodeState) {
         let digest = state.digest_at(path);
         state.digest = Some(digest);
-        self.digest = self.digest.wrapping_add(digest);
+        self.digest = self.digest.wrapping_add(digest.into());
     }
 
     /// Records a change to an existing node. `node` is its state before the change.
@@ -616,7 +490,6 @@ impl Pending {
     /// Prepares all elements of a multi. Each element sees the effects of the previous ones. If an element fails, the
     /// transaction contains only error codes, and the effects of the previous elements are undone.
     fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, multi: &MultiRequest<'_>) -> Txn {
-        let digest = self.digest;
         let mut elements = Vec::with_capacity(multi.ops.len());
         for op in &multi.ops {
             let prepared = match op {
@@ -632,8 +505,7 @@ impl Pending {
             match prepared {
                 Ok(txn) => elements.push(txn),
                 Err(error) => {
-                    self.rollback(0);
-                    self.digest = digest;
+                    self.rollback();
                     return refused_multi(elements.len(), error, multi.ops.len());
                 }
             }
@@ -685,11 +557,6 @@ fn header(context: &RequestContext<'_>, op: OpCode) -> TxnHeader {
         time: context.time,
         op,
     }
-}
-
-/// Replaces `/` with the empty string. Both denote the root.
-fn canonical(path: &str) -> &str {
-    if path == "/" { "" } else { path }
 }
 
 const fn owner(kind: CreateTxnKind, session: SessionId) -> Owner {

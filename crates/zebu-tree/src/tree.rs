@@ -299,14 +299,7 @@ impl Tree {
         if path.is_empty() || path == "/" {
             return Some(ROOT);
         }
-        // Every request runs this code. Path components are short, so a simple loop over the bytes is fastest.
-        let mut rest = path.as_bytes().strip_prefix(b"/")?;
-        let mut slot = ROOT;
-        while let Some(end) = rest.iter().position(|byte| *byte == b'/') {
-            slot = self.nodes.find(slot, &rest[..end])?;
-            rest = &rest[end + 1..];
-        }
-        self.nodes.find(slot, rest)
+        self.nodes.find_path(path.as_bytes().strip_prefix(b"/")?)
     }
 
     pub(crate) fn find_child(&self, parent: Slot, name: &str) -> Option<Slot> {

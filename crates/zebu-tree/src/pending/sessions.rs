@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Owner, SessionId};
 
-use super::{NodeState, Pending, Record, RequestContext};
+use super::{NodeState, Pending, RequestContext};
 use crate::{Settings, Tree};
 
 impl Pending {
@@ -42,20 +42,14 @@ impl Pending {
     pub fn ephemerals(&self, tree: &Tree, session: SessionId) -> Vec<String> {
         let mut paths = tree.ephemerals(session);
         if !self.records.is_empty() {
-            paths.retain(|path| self.find(path).is_none());
+            paths.retain(|path| self.records.find(path).is_none());
         }
-        let Some(owned) = self.owned.get(&session) else {
-            return self.with_descendants(tree, paths);
-        };
-        let is_owned = |record: &&Record| {
+        let records = self.records.possibly_owned_by(session).filter(|record| {
             let state = record.state.as_ref();
             state.is_some_and(|state| self.session_of(state) == Some(session))
-        };
-        let records = owned
-            .iter()
-            .filter_map(|hash| self.records.find(*hash, |record| record.hash == *hash));
-        let mut pending: Vec<String> = records.filter(is_owned).map(|record| (&*record.path).into()).collect();
-        // Remove duplicates: a node that was created, deleted and created again appears in `owned` several times.
+        });
+        let mut pending: Vec<String> = records.map(|record| (&*record.path).into()).collect();
+        // Remove duplicates: a node that was changed several times is listed once for each change.
         pending.sort_unstable();
         pending.dedup();
         paths.append(&mut pending);
@@ -69,7 +63,7 @@ impl Pending {
     /// transaction must then list the children too. Java servers delete only the listed nodes, and would keep the
     /// orphans in memory until they restart.
     fn with_descendants(&self, tree: &Tree, paths: Vec<String>) -> Vec<String> {
-        let has_children = |path: &String| match self.find(path) {
+        let has_children = |path: &String| match self.records.find(path) {
             Some(record) => record.state.as_ref().is_some_and(|state| state.children > 0),
             None => tree.find(path).is_some_and(|slot| tree.nodes.children_count(slot) > 0),
         };
@@ -90,7 +84,7 @@ impl Pending {
         }
         all.extend(paths.iter().cloned());
         // A path sorts after the paths of its ancestors, so reversing the order puts children before their parents.
-        let is_there = |path: &String| self.find(path).is_none_or(|record| record.state.is_some());
+        let is_there = |path: &String| self.records.find(path).is_none_or(|record| record.state.is_some());
         all.into_iter().rev().filter(is_there).collect()
     }
 
