@@ -40,9 +40,11 @@ fn is_plain(path: &[u8]) -> bool {
         return !are_odd(path, &path[1..]);
     }
     // Check `WORD` bytes at a time. The last block ends at the end of the path, so it may overlap the previous one.
-    let starts = (0..len - 1 - WORD).step_by(WORD).chain([len - 1 - WORD]);
-    let mut words = starts.map(|at| (&path[at..at + WORD], &path[at + 1..at + 1 + WORD]));
-    !words.any(|(before, bytes)| are_odd(before, bytes))
+    let last = len - 1 - WORD;
+    (0..(len - 1).div_ceil(WORD)).all(|block| {
+        let at = last.min(block * WORD);
+        !are_odd(&path[at..][..WORD], &path[at + 1..][..WORD])
+    })
 }
 
 fn is_valid_component(component: &str) -> bool {

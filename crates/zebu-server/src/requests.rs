@@ -41,6 +41,10 @@ const BYTES_PER_LOCK: usize = 256 << 10;
 /// connection's own thread.
 const NODE_WATCHES_BYTES_MAX: usize = 32 << 10;
 
+/// Maximum number of bytes to reserve in advance for a batch of requests. The limit bounds the waste if the batch ends
+/// early.
+const RESERVED_BYTES_MAX: usize = 16 << 10;
+
 /// What a connection's task does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flow {
@@ -483,6 +487,10 @@ impl Turn<'_> {
     /// already parsed. `list_bytes` is the estimated size of the child list or ACL in its reply (see
     /// [`Self::node_cost`]), which counts toward `NODE_LISTS_BYTES_MAX`.
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
+        // Pipelined requests usually have similar sizes, so the batch rarely has to grow after this.
+        let expected = bytes.len().min(RESERVED_BYTES_MAX) / frame.whole.len();
+        let room = self.shared.limits.room(self.submitted.len());
+        self.submitted.reserve(&frame, expected.min(room));
         let mut used = 0;
         let mut flow = Flow::Read;
         loop {

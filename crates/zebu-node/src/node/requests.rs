@@ -180,6 +180,9 @@ impl<C: Connection> Node<C> {
             };
         };
         let is_bound = self.common.clients.is_bound(*session, *conn);
+        if let Some(client) = self.common.clients.get_mut(key) {
+            client.queue.reserve(frames.len());
+        }
         for frame in frames.iter() {
             let kind = if is_bound {
                 let requester = Requester {

@@ -116,6 +116,13 @@ pub struct RequestBatch {
 }
 
 impl RequestBatch {
+    /// Reserves memory for `count` more requests of the same size as `frame`.
+    #[inline]
+    pub fn reserve(&mut self, frame: &RequestFrame<'_>, count: usize) {
+        self.wire.reserve(count * frame.whole.len());
+        self.frames.reserve(count);
+    }
+
     /// Appends a copy of `frame`.
     #[inline]
     pub fn push(&mut self, frame: &RequestFrame<'_>) {
