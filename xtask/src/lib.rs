@@ -14,6 +14,7 @@ pub mod fuzz;
 pub mod handover;
 pub mod install;
 pub mod interop;
+mod javac;
 pub mod migration;
 pub mod report;
 pub mod runner;

@@ -65,7 +65,12 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "servers",
         what: "zebu and the Java servers start, stop, and start again on their data",
-        needs: &[Need::Java, Need::DebianZooKeeper, Need::MavenZooKeeper],
+        needs: &[
+            Need::Java,
+            Need::DebianZooKeeper,
+            Need::MavenZooKeeper,
+            Need::MavenZooKeeper38,
+        ],
         machine: Machine::Alone("if no server starts, the steps after this one are pointless"),
         run: interop::servers::run,
     },

@@ -54,6 +54,31 @@ impl JavaVersion {
         std::env::join_paths(jars).context("a library's path holds a colon")
     }
 
+    /// Returns the path of the class archive for this version, which the `servers` step of the test run creates. The
+    /// archive holds classes that are already parsed and verified, so a JVM starts with about a third less work.
+    pub fn class_archive(self, workspace: &Workspace) -> PathBuf {
+        workspace.interop_target(&format!("classes-{}.jsa", self.number()))
+    }
+
+    /// Returns the JVM arguments for a short program that uses this version's libraries and the folder `classes`.
+    ///
+    /// # Errors
+    /// If the libraries are not installed.
+    pub fn program_arguments(self, workspace: &Workspace, classes: &Path) -> Result<Vec<OsString>> {
+        // The JVM uses a class archive only if the class path begins with the libraries that the archive was made from.
+        let mut class_path = self.class_path(workspace)?;
+        class_path.extend([":".as_ref(), classes.as_os_str()]);
+        let mut arguments = vec!["-cp".into(), class_path];
+        arguments.extend(FAST_START.into_iter().chain(PROPERTIES).map(OsString::from));
+        arguments.extend(self.archive_flag(workspace));
+        Ok(arguments)
+    }
+
+    fn archive_flag(self, workspace: &Workspace) -> Option<OsString> {
+        let archive = Some(self.class_archive(workspace)).filter(|archive| archive.exists())?;
+        Some(format!("-XX:SharedArchiveFile={}", archive.display()).into())
+    }
+
     /// Returns the folder containing this version's Maven libraries.
     pub fn maven_folder(self, workspace: &Workspace) -> PathBuf {
         workspace.interop_target("maven").join(self.number())
@@ -61,7 +86,22 @@ impl JavaVersion {
 }
 
 /// JVM options for short runs. A JVM that exits after a few seconds is faster without its optimizing compiler (C2).
-pub const FAST_START: [&str; 3] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto"];
+pub const FAST_START: [&str; 4] = [
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseSerialGC",
+    // The JVM ignores an outdated class archive. Keep the warning about it out of the program's output.
+    "-Xlog:cds*=off",
+    // The option that writes a class archive does not exist before Java 13.
+    "-XX:+IgnoreUnrecognizedVMOptions",
+];
+
+/// System properties for servers and clients. The default charset is UTF-8, as on current servers, because Java
+/// ZooKeeper uses that charset to decode `digest` passwords.
+const PROPERTIES: [&str; 3] = [
+    "-Dfile.encoding=UTF-8",
+    "-Djava.awt.headless=true",
+    "-Dorg.slf4j.simpleLogger.showDateTime=true",
+];
 
 /// Options for starting a JVM.
 #[derive(Clone, Debug)]
@@ -70,7 +110,8 @@ pub struct JavaOptions {
     pub heap_mib: Option<u32>,
     /// System properties, without the `-D`.
     pub properties: Vec<(String, String)>,
-    /// Additional JVM options, passed unchanged. The default is [`FAST_START`], which benchmarks must replace.
+    /// Additional JVM options, passed unchanged. The default is [`FAST_START`], which benchmarks must replace. The
+    /// class archive is used only with the default.
     pub jvm_flags: Vec<String>,
 }
 
@@ -94,13 +135,10 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
     if let Some(mib) = options.heap_mib {
         command.arg(format!("-Xms{mib}m")).arg(format!("-Xmx{mib}m"));
     }
-    // Set the JVM's default charset to UTF-8, as on current servers, because Java ZooKeeper uses that charset to decode
-    // `digest` passwords.
-    command.args([
-        "-Dfile.encoding=UTF-8",
-        "-Djava.awt.headless=true",
-        "-Dorg.slf4j.simpleLogger.showDateTime=true",
-    ]);
+    if options.jvm_flags == FAST_START {
+        command.args(version.archive_flag(workspace));
+    }
+    command.args(PROPERTIES);
     for (name, value) in &options.properties {
         command.arg(format!("-D{name}={value}"));
     }

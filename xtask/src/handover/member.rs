@@ -15,6 +15,7 @@ use super::trace;
 use super::voters::MEMBER;
 use crate::context::Context;
 use crate::java::{self, JavaOptions, JavaVersion};
+use crate::javac;
 use crate::process::Process;
 use crate::server::Product;
 use crate::workspace::Workspace;
@@ -74,19 +75,8 @@ pub(super) struct Hosts<'a> {
 
 /// Compiles `Host.java`, which runs members inside a JVM. Returns the folder with its classes.
 pub(super) fn compile(context: &Context) -> Result<PathBuf> {
-    let workspace = context.workspace();
-    let classes = workspace.interop_target("handover");
-    fs::create_dir_all(&classes).with_context(|| format!("cannot make {}", classes.display()))?;
-    let mut javac = Command::new("javac");
-    javac
-        .arg("-nowarn")
-        .arg("-cp")
-        .arg(JavaVersion::Maven39.class_path(workspace)?)
-        .arg("-d")
-        .arg(&classes)
-        .arg(workspace.root().join("xtask/src/handover/Host.java"));
-    context.run(&mut javac)?;
-    Ok(classes)
+    let source = context.workspace().root().join("xtask/src/handover/Host.java");
+    javac::compile(context, JavaVersion::Maven39, "handover", &[source])
 }
 
 #[derive(Debug)]
@@ -163,20 +153,9 @@ impl<'a> Hosts<'a> {
 
 impl Host {
     fn start(workspace: &Workspace, version: JavaVersion, classes: &Path, folder: &Path) -> Result<Self> {
-        let options = JavaOptions {
-            heap_mib: Some(192),
-            ..JavaOptions::default()
-        };
-        let server = java::command(workspace, version, &options, "Host")?;
         let mut command = Command::new("java");
-        let mut class_path = classes.as_os_str().to_owned();
-        class_path.push(":");
-        class_path.push(version.class_path(workspace)?);
-        command
-            .args(["-Dzookeeper.jmx.log4j.disable=true", "-cp"])
-            .arg(class_path);
-        // Skip the first two arguments (the class path option and its value), because the class path is already set.
-        command.args(server.get_args().skip(2));
+        command.args(version.program_arguments(workspace, classes)?);
+        command.args(["-Xms192m", "-Xmx192m", "-Dzookeeper.jmx.log4j.disable=true", "Host"]);
         let log = fs::File::create(folder.join(format!("java-{}.log", version.number())))?;
         let mut child = command
             .stdin(Stdio::piped())

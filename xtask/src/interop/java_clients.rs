@@ -15,6 +15,7 @@ use anyhow::{Context as _, Result, bail};
 
 use super::suite::{self, Results, read_results};
 use crate::context::{Context, Tally};
+use crate::javac;
 use zebu_testkit::ensemble::isolation;
 use zebu_testkit::java::{self, JavaOptions, JavaVersion};
 use zebu_testkit::process::Process;
@@ -133,7 +134,7 @@ pub fn libraries(workspace: &Workspace) -> PathBuf {
 /// When the tests cannot be run.
 pub fn run(context: &Context) -> Result<Tally> {
     let expected = suite::expected(&expected_file(context.workspace()))?;
-    build(context)?;
+    build(context, Product::Zebu)?;
     let results = run_suite(context, Product::Zebu, all_jobs())?;
     suite::judge(context, MEASURE, &expected, results, |failing| {
         run_suite(context, Product::Zebu, jobs_of(failing))
@@ -145,7 +146,7 @@ pub fn run(context: &Context) -> Result<Tally> {
 /// # Errors
 /// When the tests cannot be run.
 pub fn record(context: &Context, rounds: u32) -> Result<Tally> {
-    build(context)?;
+    build(context, MEASURE)?;
     let heading = format!(
         "Tests of the Java client and of Curator that pass on {} as a process, every time.",
         MEASURE.name()
@@ -157,7 +158,7 @@ pub fn record(context: &Context, rounds: u32) -> Result<Tally> {
 }
 
 /// Compiles the classes that replace the suites' in-process servers, and removes the previous run's logs.
-fn build(context: &Context) -> Result<()> {
+fn build(context: &Context, product: Product) -> Result<()> {
     let workspace = context.workspace();
     let classes = classes(workspace);
     for folder in [&classes, &logs(workspace)] {
@@ -165,12 +166,15 @@ fn build(context: &Context) -> Result<()> {
             fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         }
     }
-    let mut javac = Command::new("javac");
-    javac.args(["-nowarn", "-d"]).arg(&classes);
+    let mut javac = javac::command(&classes.join("loose"))?;
     javac.arg("-cp").arg(libraries(workspace).join("*"));
     sources(&workspace.interop_source("java-clients").join("java"), &mut javac)?;
     context.run(&mut javac)?;
-    Ok(())
+    // Create a class archive, so that the suite's many JVMs start faster. This requires all classes to be in jar files.
+    let mut jar = Command::new("jar");
+    context.run(jar.args(["cf", "outside.jar", "-C", "loose", "."]).current_dir(classes))?;
+    let training = all_jobs().into_iter().filter(|job| simple(job.class) == "TestSetData");
+    run_suite(context, product, training.collect()).map(drop)
 }
 
 /// Adds all source files in `folder` and its subfolders to the arguments.
@@ -250,6 +254,11 @@ fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Resu
         Product::Zebu => WORKERS_ZEBU,
         Product::Java(_) => WORKERS_JAVA,
     };
+    let archive = classes(workspace).join("classes.jsa");
+    let archive_flag = match archive.exists() {
+        true => Some(format!("-XX:SharedArchiveFile={}", archive.display())),
+        false => (jobs.len() == 1).then(|| format!("-XX:ArchiveClassesAtExit={}", archive.display())),
+    };
     suite::run_jobs(jobs, workers, |job| {
         context.say(&format!("{} {}", simple(job.class), job.choice.join(" ")));
         let folder = tempfile::tempdir().context("no temporary folder")?;
@@ -257,7 +266,10 @@ fn run_suite(context: &Context, product: Product, jobs: Vec<Job>) -> Result<Resu
         // Run the tests in their own namespaces, so that all ports are free, no port can be reached from outside, and
         // no server outlives the tests.
         let mut command = isolation::with_loopback();
-        command.args(["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xmx256m"]);
+        command
+            .args(["java", "-Xmx256m"])
+            .args(java::FAST_START)
+            .args(&archive_flag);
         command.args(&properties).arg(define("java.io.tmpdir", folder.path()));
         command.arg("-cp").arg(class_path(workspace)?);
         command
@@ -325,7 +337,8 @@ fn classes(workspace: &Workspace) -> PathBuf {
 
 /// Returns the class path. Our classes come first, to override the test helpers that would run servers in-process.
 fn class_path(workspace: &Workspace) -> Result<OsString> {
-    std::env::join_paths([classes(workspace), libraries(workspace).join("*")]).context("a folder's path holds a colon")
+    std::env::join_paths([classes(workspace).join("outside.jar"), libraries(workspace).join("*")])
+        .context("a folder's path holds a colon")
 }
 
 fn expected_file(workspace: &Workspace) -> PathBuf {

@@ -2,13 +2,14 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
 use super::kdc::Kdc;
 use crate::context::{Context, Tally};
+use crate::javac;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
@@ -31,7 +32,8 @@ pub fn run(context: &Context) -> Result<Tally> {
     kdc.export(SERVICE, "server.keytab")?;
     kdc.export(CLIENT, "client.keytab")?;
     kdc.log_in(CLIENT, "client.keytab", "cache")?;
-    let classes = compile(context)?;
+    let source = context.workspace().interop_source("kerberos").join("WhoAmI.java");
+    let classes = javac::compile(context, JavaVersion::Maven39, "kerberos", &[source])?;
     // `--workspace` selects the same features as the unit test build, so cargo can reuse the compiled libraries.
     let build = ["build", "--quiet", "--workspace", "--example", "who_am_i"];
     context.run(Command::new(env!("CARGO")).args(build))?;
@@ -46,24 +48,6 @@ pub fn run(context: &Context) -> Result<Tally> {
         tally = tally.plus(suite.run()?);
     }
     Ok(tally)
-}
-
-/// Compiles the Java client. Returns the folder with its classes.
-fn compile(context: &Context) -> Result<PathBuf> {
-    let workspace = context.workspace();
-    let classes = workspace.interop_target("kerberos");
-    fs::create_dir_all(&classes)?;
-    let mut javac = Command::new("javac");
-    javac
-        .arg("-nowarn")
-        .arg("-cp")
-        .arg(JavaVersion::Maven39.class_path(workspace)?);
-    javac
-        .arg("-d")
-        .arg(&classes)
-        .arg(workspace.interop_source("kerberos").join("WhoAmI.java"));
-    context.run(&mut javac)?;
-    Ok(classes)
 }
 
 /// The checks for one server.
@@ -120,11 +104,8 @@ impl Suite<'_> {
     }
 
     fn java_client(&self, address: SocketAddr) -> Result<()> {
-        let mut class_path = JavaVersion::Maven39.class_path(self.context.workspace())?;
-        class_path.push(":");
-        class_path.push(self.classes);
         let mut command = Command::new("java");
-        command.arg("-cp").arg(class_path).arg("-XX:TieredStopAtLevel=1");
+        command.args(JavaVersion::Maven39.program_arguments(self.context.workspace(), self.classes)?);
         for (name, value) in [
             ("java.security.auth.login.config", self.kdc.file("jaas.conf")),
             ("java.security.krb5.conf", self.kdc.file("krb5.conf")),

@@ -1,17 +1,19 @@
-//! Smoke test for zebu, Java 3.8.0 and Java 3.9: each must start, report that it is serving clients, stop on request,
-//! and start again on its existing data directory.
+//! Smoke test for zebu and each Java release: each must start, report that it is serving clients, stop on request, and
+//! start again on its existing data directory. Also creates the class archives that speed up JVMs in later steps.
 
 use anyhow::{Result, ensure};
 
 use crate::context::{Context, Tally};
+use crate::runner::side_by_side;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::process;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
 /// The servers that a suite can start.
-const PRODUCTS: [Product; 3] = [
+const PRODUCTS: [Product; 4] = [
     Product::Zebu,
     Product::Java(JavaVersion::Debian38),
+    Product::Java(JavaVersion::Maven38),
     Product::Java(JavaVersion::Maven39),
 ];
 
@@ -20,9 +22,10 @@ const PRODUCTS: [Product; 3] = [
 /// # Errors
 /// Never. Every error counts as a failed check.
 pub fn run(context: &Context) -> Result<Tally> {
+    let results = side_by_side(2, &PRODUCTS, |_, product| lives(context, *product));
     let mut tally = Tally::default();
-    for product in PRODUCTS {
-        match lives(context, product) {
+    for (product, result) in PRODUCTS.iter().zip(results) {
+        match result {
             Ok(()) => tally.passed += 1,
             Err(error) => {
                 context.announce(&format!("{}: {error:#}", product.name()));
@@ -39,7 +42,13 @@ fn lives(context: &Context, product: Product) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let config = ServerConfig::new()?;
     let start = || Server::start(context.workspace(), product, dir.path(), &config);
-    let server = start()?;
+    let mut first = config.clone();
+    if let Product::Java(version) = product {
+        let archive = version.class_archive(context.workspace());
+        let flag = format!("-XX:ArchiveClassesAtExit={}", archive.display());
+        first.java.jvm_flags.push(flag);
+    }
+    let server = Server::start(context.workspace(), product, dir.path(), &first)?;
     let answer = process::four_letter_word(server.address(), "srvr")?;
     ensure!(answer.contains("Mode: standalone"), "srvr says {answer}");
     context.say(&format!(

@@ -11,8 +11,9 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 
 use crate::context::Context;
+use crate::javac;
 use zebu_testkit::client::{Acl, Answer, Op, Session, Stat};
-use zebu_testkit::java::{FAST_START, JavaVersion};
+use zebu_testkit::java::JavaVersion;
 
 use super::load::SUPER;
 
@@ -146,16 +147,8 @@ pub(crate) struct Loader {
 impl Loader {
     /// Compiles `Dump.java` against the newest Java ZooKeeper release. The result also runs with the other releases.
     pub(crate) fn build(context: &Context) -> Result<Self> {
-        let workspace = context.workspace();
-        let classes = workspace.interop_target("datadir");
-        fs::create_dir_all(&classes).with_context(|| format!("cannot make {}", classes.display()))?;
-        let mut javac = Command::new("javac");
-        javac
-            .arg("-nowarn")
-            .arg("-cp")
-            .arg(JavaVersion::Maven39.class_path(workspace)?);
-        javac.arg("-d").arg(&classes);
-        context.run(javac.arg(workspace.interop_source("datadir").join("Dump.java")))?;
+        let source = context.workspace().interop_source("datadir").join("Dump.java");
+        let classes = javac::compile(context, JavaVersion::Maven39, "datadir", &[source])?;
         Ok(Self { classes })
     }
 
@@ -169,17 +162,14 @@ impl Loader {
         directories: &[PathBuf],
     ) -> Result<Vec<Dump>> {
         let copies = tempfile::tempdir()?;
-        let mut class_path = self.classes.clone().into_os_string();
-        class_path.push(":");
-        class_path.push(version.class_path(context.workspace())?);
         let mut command = Command::new("java");
-        command.arg("-cp").arg(class_path).arg("-Xmx256m");
+        command.args(version.program_arguments(context.workspace(), &self.classes)?);
         for (name, value) in properties {
             command.arg(format!("-D{name}={value}"));
         }
         let output = copies.path().join("dump");
         command
-            .args(FAST_START)
+            .arg("-Xmx256m")
             .arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error");
         command.arg("Dump").arg(&output);
         for (number, directory) in directories.iter().enumerate() {

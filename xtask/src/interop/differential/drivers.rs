@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 
 use crate::context::Context;
+use crate::javac;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::process::tail;
 use zebu_testkit::server::{Product, Server, ServerConfig};
@@ -58,8 +59,8 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Driver>> {
             profiles: RAW_PROFILES,
             takes_profile: true,
         },
-        java(context, &source, &built, JavaVersion::Maven39)?,
-        java(context, &source, &built, JavaVersion::Debian38)?,
+        java(context, &source, JavaVersion::Maven39)?,
+        java(context, &source, JavaVersion::Debian38)?,
         c(context, &source, &built)?,
         go(context, &source, &built)?,
     ])
@@ -67,26 +68,14 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Driver>> {
 
 /// Builds the Java client program for one version of the client library. Some versions lack certain watcher types, so
 /// the program looks them up by name at run time. This lets the same source compile against every version.
-fn java(context: &Context, source: &Path, built: &Path, version: JavaVersion) -> Result<Driver> {
+fn java(context: &Context, source: &Path, version: JavaVersion) -> Result<Driver> {
     let name = format!("java-{}", version.number());
-    let classes = built.join(&name);
-    let library = version.class_path(context.workspace())?;
-    fs::create_dir_all(&classes).with_context(|| format!("cannot make {}", classes.display()))?;
-    let mut javac = Command::new("javac");
-    javac.arg("-nowarn").arg("-cp").arg(&library).arg("-d").arg(&classes);
-    context.run(javac.args(sources(&source.join("java"), "java")?))?;
-    let mut class_path = classes.into_os_string();
-    class_path.push(":");
-    class_path.push(&library);
+    let sources = sources(&source.join("java"), "java")?;
+    let classes = javac::compile(context, version, &format!("drivers/{name}"), &sources)?;
+    let arguments = version.program_arguments(context.workspace(), &classes)?;
     Ok(Driver {
         name,
-        program: vec![
-            "java".into(),
-            "-XX:TieredStopAtLevel=1".into(),
-            "-cp".into(),
-            class_path,
-            "Drive".into(),
-        ],
+        program: [vec!["java".into()], arguments, vec!["Drive".into()]].concat(),
         profiles: &["full"],
         takes_profile: false,
     })

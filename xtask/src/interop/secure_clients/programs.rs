@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 
 use crate::context::Context;
 use crate::interop::kazoo;
+use crate::javac;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
@@ -31,8 +32,8 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Program>> {
     fs::create_dir_all(&built).with_context(|| format!("cannot make {}", built.display()))?;
     let kazoo = vec![kazoo::python(workspace).into(), source.join("python/secure.py").into()];
     Ok(vec![
-        java(context, &source, &built, "java39", JavaVersion::Maven39)?,
-        java(context, &source, &built, "java38", JavaVersion::Maven38)?,
+        java(context, &source, "java39", JavaVersion::Maven39)?,
+        java(context, &source, "java38", JavaVersion::Maven38)?,
         Program {
             name: "kazoo",
             start: kazoo,
@@ -43,27 +44,13 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Program>> {
     ])
 }
 
-fn java(context: &Context, source: &Path, built: &Path, name: &'static str, version: JavaVersion) -> Result<Program> {
-    let classes = built.join(name);
-    let libraries = version.class_path(context.workspace())?;
-    fs::create_dir_all(&classes).with_context(|| format!("cannot make {}", classes.display()))?;
-    let mut javac = Command::new("javac");
-    javac.arg("-cp").arg(&libraries).arg("-d").arg(&classes);
-    context.run(javac.arg(source.join("java/Secure.java")))?;
-    let mut class_path = classes.into_os_string();
-    class_path.push(":");
-    class_path.push(&libraries);
-    let start = vec![
-        "java".into(),
-        "-XX:TieredStopAtLevel=1".into(),
-        "-Dfile.encoding=UTF-8".into(),
-        "-cp".into(),
-        class_path,
-        "Secure".into(),
-    ];
+fn java(context: &Context, source: &Path, name: &'static str, version: JavaVersion) -> Result<Program> {
+    let sources = [source.join("java/Secure.java")];
+    let classes = javac::compile(context, version, &format!("secure-clients/{name}"), &sources)?;
+    let arguments = version.program_arguments(context.workspace(), &classes)?;
     Ok(Program {
         name,
-        start,
+        start: [vec!["java".into()], arguments, vec!["Secure".into()]].concat(),
         has_sasl: true,
     })
 }
