@@ -61,7 +61,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut accepted: UnboundedReceiver<(Ar
     loop {
         tokio::select! {
             next = accepted.recv() => match next {
-                Some((port, accepted)) => drop(tokio::task::spawn_local(port.greet(accepted))),
+                Some((port, accepted)) => drop(tokio::spawn(port.greet(accepted))),
                 None => return,
             },
             _ = end.wait_for(Option::is_some) => return,

@@ -282,7 +282,7 @@ pub(crate) struct Reserved {
 
 /// A future that resolves once memory has been reserved for a frame. The frame keeps its place in the queue until the
 /// future is dropped.
-pub(crate) type Reserving = Pin<Box<dyn Future<Output = Reserved> + Send>>;
+pub(crate) type Reserving = Pin<Box<dyn Future<Output = Reserved> + Send + Sync>>;
 
 impl FrameRoom {
     fn new(bytes: usize) -> Self {

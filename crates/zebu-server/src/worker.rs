@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
-use tokio::task::LocalSet;
 use zebu_tls::TlsContext;
 
 use crate::accepted::{Accepted, DRAIN_TIMEOUT, InTurn};
@@ -92,9 +91,9 @@ pub(crate) fn start(
         threads.push(serving(shared, &format!("zebu-conn-{number}"), async move {
             if let Some(acceptors) = acceptors {
                 for (acceptor, listener) in acceptors {
-                    tokio::task::spawn_local(acceptor.run(listener));
+                    tokio::spawn(acceptor.run(listener));
                 }
-                tokio::task::spawn_local(sweeper::run(of_thread.clone(), console));
+                tokio::spawn(sweeper::run(of_thread.clone(), console));
             }
             serve(of_thread, receiver).await;
         })?);
@@ -119,7 +118,7 @@ fn start_greeters(
         let tls = tls.take();
         let greeting = async move {
             if let Some(tls) = tls {
-                tokio::task::spawn_local(async move { tls.maintain().await });
+                tokio::spawn(async move { tls.maintain().await });
             }
             greeting.await;
         };
@@ -140,7 +139,7 @@ fn serving(
     )
     .enable_all()
     .build()?;
-    guarded(shared, name, move || LocalSet::new().block_on(&runtime, work))
+    guarded(shared, name, move || runtime.block_on(work))
 }
 
 /// Serves the connections handed to this thread until the server stops.
@@ -152,7 +151,7 @@ async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
                 continue;
             };
             // Capture only `client` in the task. There is one task per connection, so tasks must stay small.
-            tokio::task::spawn_local(async move {
+            tokio::spawn(async move {
                 let _guard = client.panic_guard();
                 client.run().await;
                 client.end();
@@ -180,7 +179,6 @@ mod tests {
     use std::net::{Ipv4Addr, TcpStream};
     use std::num::NonZeroU32;
 
-    use super::*;
     use crate::config::Listen;
     use crate::exit::ExitCode;
     use crate::stalled_tests::support::certificates::Authority;
@@ -220,9 +218,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        LocalSet::new().block_on(&runtime, async {
+        runtime.block_on(async {
             let guard = PanicGuard::new(&server.shared);
-            let task = tokio::task::spawn_local(async move {
+            let task = tokio::spawn(async move {
                 let _guard = guard;
                 panic!("a bug");
             });
