@@ -237,9 +237,9 @@ impl Running {
     fn hold_up(&self, client: &mut Client, request: (i32, &[u8]), ms: u64) {
         let shared = &self.server.shared;
         let first = self.stall();
-        // While the node thread is stalled, queue an event that will stall it again, followed by the request. Once
-        // released, the thread dequeues both in one batch, so the second stall delays a request that is already
-        // dequeued.
+        // The stall must happen after the node thread has dequeued the request. To arrange this, queue a blocking event
+        // and then the request while the thread is stopped. When the thread resumes, it dequeues both in one batch, and
+        // blocks before it gets to the request.
         let (release, released) = channel::<()>();
         let (stalled, has_stalled) = channel();
         shared.queue.push(NodeEvent::Inspect(Box::new(move |_| {
@@ -256,7 +256,8 @@ impl Running {
     }
 }
 
-/// Latency includes the log write, even when the node thread does the write itself.
+/// A request's reported latency must include the time spent writing the log, even if the node thread does that I/O
+/// itself.
 #[test]
 fn latency_is_measured_until_the_reply() {
     let running = start(|_| {});
@@ -312,9 +313,9 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(running.server.shared.limits.outstanding(), 0);
 }
 
-/// Large `getChildren` replies must be built on the connection's own thread, even if the requests follow a write. That
-/// thread can wait for the client to read each reply, whereas the node thread would build them all at once. The client
-/// would then be disconnected as soon as its unread replies exceeded 64 MiB.
+/// Large `getChildren` replies must be built on the connection's thread, even if the requests follow a write. That
+/// thread builds them only as fast as the client reads them. If the node thread built them all at once, the unread
+/// replies could exceed the 64 MiB limit, and the client would be disconnected.
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
@@ -342,8 +343,8 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     assert_eq!(lens.skip(1).collect::<Vec<_>>(), [4, 4 + 4 * (4 + 10_001), 4]);
 }
 
-/// A connection thread must not block while another thread reads a long child list. The blocked thread would keep the
-/// tree locked and could not serve its other connections.
+/// A connection thread that needs a long child list must not block while another thread is building that list. If it
+/// blocked, it would hold the tree lock and stall its other connections for the whole wait.
 #[test]
 fn clients_are_served_while_another_thread_reads_a_long_list() {
     const CHILDREN: u32 = (zebu_tree::LONG_LIST + 1).next_multiple_of(100);

@@ -23,8 +23,8 @@ mod replaced;
 enum Fault {
     /// The client is not reading its replies, and memory is low.
     Stalled,
-    /// A partly received request holds memory that other clients are waiting for, and its sender has stopped either
-    /// sending the request or reading replies.
+    /// The client has stalled partway through a request, tying up memory that other clients are waiting for. It has
+    /// either stopped sending or stopped reading its replies.
     Unfinished,
     /// The client did not establish a session in time.
     NoSession,
@@ -66,9 +66,9 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
         is_tight: shared.limits.is_tight(),
         is_crowded: shared.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
-        // Followers and observers close a connection if its client has been silent for longer than the session timeout.
-        // A leader or standalone server expires the client's session instead. Skip this check right after the server
-        // process was stalled, because client messages may still be waiting unread in the sockets.
+        // Only followers and observers close connections that stay silent beyond the session timeout; a leader or
+        // standalone server expires the session instead. Skip the check if this process has just been stalled, because
+        // clients would seem silent while their messages are still waiting in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
             && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
@@ -110,11 +110,11 @@ struct Judge {
     now: Millis,
     /// Whether unsent replies hold too much memory.
     is_tight: bool,
-    /// Whether any connection is waiting for memory to receive a large request. This happens when partly received
-    /// requests occupy the memory set aside for that purpose.
+    /// Whether the memory budget for partly received requests is exhausted, so that a connection is waiting to receive
+    /// a large request.
     is_crowded: bool,
-    /// Time limit for a client to request a session, in milliseconds. Also the granularity of the check for silent
-    /// clients, which rounds each session's expiry time up to a multiple of this value.
+    /// Time limit for a new client to request a session, in milliseconds. The check for silent clients also uses this
+    /// value: it rounds session deadlines up to a multiple of it.
     interval_ms: u64,
     closes_silent: bool,
 }
@@ -128,16 +128,16 @@ impl Judge {
                 .unwrap_or(conn.opened.plus(self.interval_ms));
             return (self.now > until).then_some(Fault::NoSession);
         };
-        // Keep the session alive while the server is not reading from the connection, because the client's pings cannot
-        // get through. This applies in two cases: the client is still reading a backlog of replies, or the server is
-        // waiting for memory for the next request or reply.
+        // The server stops reading from a connection while the client works through a backlog of replies, or while
+        // there is no memory for the next request or reply. The client's pings go unread during that time, so refresh
+        // the session here to keep it from expiring.
         let is_reading = read.bytes > 0 && conn.is_choked.load(Ordering::Acquire);
         if is_reading || conn.awaits_room.load(Ordering::Relaxed) {
             session.touch(self.now);
         }
         let is_silent = || {
-            // Detect abandoned connections by their silence. Waiting for the session to expire is not enough, because
-            // the client may have resumed it on another server without closing this connection.
+            // Treat a long-silent connection as abandoned. The server cannot rely on session expiry to close it,
+            // because the client may be keeping the session alive through another server.
             bucket_end(session.deadline(), self.interval_ms) < self.now && conn.in_flight.load(Ordering::Acquire) == 0
         };
         if self.closes_silent && is_silent() {
@@ -284,7 +284,8 @@ mod tests {
         }
         let mut client = Client::new(address, 30_000);
         std::thread::scope(|threads| {
-            // The request may not fit in the socket buffers, so sending can block until the server reads.
+            // Send from another thread, because the request may not fit in the socket buffers. The call then blocks
+            // until the server reads it.
             let creating = threads.spawn(|| client.create("/large", &[0; LEN / 2], 0));
             until("the request waits", || frames.wanted() > 0);
             until("a request is closed", || {

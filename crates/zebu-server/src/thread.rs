@@ -30,9 +30,10 @@ pub(crate) fn guarded(
     })
 }
 
-/// A guard that stops the server if the async task holding it panics. Every task holds one. Without it, the runtime
-/// would just drop the task and leave its connection registered. (Wrapping each task to catch panics would double the
-/// task's size.)
+/// A guard that stops the server if the async task holding it panics.
+///
+/// Every task needs this guard, because the runtime would otherwise just drop the task and leave its connection
+/// registered. Catching panics with a wrapper would also work, but would double the size of each task.
 pub(crate) struct PanicGuard(Arc<Shared>);
 
 impl PanicGuard {

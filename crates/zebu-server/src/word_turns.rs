@@ -1,10 +1,11 @@
-//! Allows only one slow four-letter command of each kind to run at a time.
+//! Limits how many slow four-letter commands can run at the same time.
 
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-/// Locks for slow four-letter commands, one for each kind.
+/// Two locks that serialize slow four-letter commands: one for commands that read files, and one for commands that
+/// build long lists.
 pub(crate) struct WordTurns {
     /// Held while a four-letter command reads the file system, so that only one such command runs at a time.
     pub(crate) files: Arc<Semaphore>,
@@ -13,8 +14,8 @@ pub(crate) struct WordTurns {
 }
 
 impl WordTurns {
-    /// Allows only one slow four-letter command of each kind (file system reads, or long lists) to run at a time. Each
-    /// kind then uses at most one core, and `mntr` never waits for a slow command such as `dump`.
+    /// Creates the two locks. Each lock limits its commands to one core. The locks are separate so that `mntr`, which
+    /// reads files, never waits for a long listing such as `dump`.
     pub(crate) fn new() -> Self {
         Self {
             files: Arc::new(Semaphore::new(1)),

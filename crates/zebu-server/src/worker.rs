@@ -205,8 +205,8 @@ mod tests {
             let server = Server::start(config).unwrap();
             let secure = server.secure_client_address().unwrap();
             let _first = TcpStream::connect(secure).unwrap();
-            // The server accepts connections in order, so by the time it closes the second connection, it has already
-            // counted the first.
+            // Wait for the server to reject a second connection. Connections are accepted in order, so this proves that
+            // the first one already counts toward the connection limit.
             let mut second = TcpStream::connect(secure).unwrap();
             assert!(!matches!(second.read(&mut [0]), Ok(1..)), "the second is closed");
             assert_eq!(support::word(server.client_address(), b"ruok"), "imok");

@@ -19,8 +19,8 @@ pub enum Bug {
     /// ZOOKEEPER-4685: during synchronization, a follower acknowledges each transaction individually before it
     /// acknowledges `NEWLEADER`. The leader mistakes the first of these acknowledgements for the reply to `NEWLEADER`.
     FirstAckIsTheHistorys,
-    /// ZOOKEEPER-4394: a learner fails when a proposal sent before `NEWLEADER` is committed between `NEWLEADER` and
-    /// `UPTODATE`. Java leaders send commits in that window. Simulated leaders do so in runs with an odd seed.
+    /// ZOOKEEPER-4394: a learner fails if it receives a proposal, then `NEWLEADER`, and then the proposal's commit
+    /// before `UPTODATE`. Java leaders can send this sequence, as can simulated leaders in runs with an odd seed.
     CommitBehindNewLeader,
     /// ZOOKEEPER-4643: a learner saves `currentEpoch` before it saves the transactions received from the leader.
     EpochBeforeHistory,
@@ -28,9 +28,9 @@ pub enum Bug {
     SnapshotSurvivesTruncation,
     /// When a log is truncated to a zxid it does not contain, the first record after that zxid wrongly survives.
     FirstRecordSurvivesTruncation,
-    /// A leader orders a learner to truncate its log to a zxid that the log may not contain, for example because the
-    /// learner received that transaction in a snapshot. A Java learner then truncates one record too few, and so keeps
-    /// a transaction that was never committed.
+    /// A leader instructs a learner to truncate its log to a zxid that may not be in that log, for example because the
+    /// learner received the transaction as part of a snapshot. A Java learner then removes one record too few, and
+    /// keeps a transaction that was never committed.
     TruncatesAnywhere,
     /// ZOOKEEPER-5094: after an interrupted synchronization, a server claims to have the transactions it received so
     /// far, although they are only in memory.
@@ -87,9 +87,9 @@ pub enum Bug {
     /// leader. Next, Java ZooKeeper runs on the same data directory. Finally, zebu starts again and wrongly finishes
     /// saving the old tree.
     InstallCompletedLate,
-    /// ZOOKEEPER-4643: a learner saves the leader's epoch too early, before receiving the leader's transactions. The
-    /// epoch goes into a file that Java ZooKeeper reads. A Java server started on this data directory then wrongly
-    /// claims to be synchronized with that leader.
+    /// ZOOKEEPER-4643: a learner writes the leader's epoch to `currentEpoch.tmp` before it has received the leader's
+    /// transactions. A Java server started on the same data directory can then wrongly claim to be synchronized with
+    /// that leader.
     EpochClaimedEarly,
     /// A server saves a leader's tree under a file name that only zebu recognizes. A Java server started on the same
     /// data directory cannot find the tree.
@@ -115,12 +115,11 @@ pub enum Bug {
     TransfersIgnored,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     LostListKept,
-    /// A server loses track of a configuration change that is in its log. Suppose that change A is in the log, and a
-    /// later change B is proposed but never logged. When the server discards B, it should fall back to A, but does not.
+    /// A server forgets a configuration change that is in its log. This happens when it discards a later change that
+    /// was proposed but never logged, and fails to fall back to the logged one.
     LoggedListReplaced,
-    /// A server forgets a proposed configuration change too early: as soon as the leader sends an older configuration.
-    /// The change is still in the server's log at that point, so the server should remember it until the leader's tree
-    /// has been saved.
+    /// A server forgets a proposed configuration change as soon as the leader sends an older configuration. This is too
+    /// early, because the change stays in the server's log until the leader's tree has been saved.
     LoggedListDropped,
     /// A follower forwards a delayed write from an observer, even though the client that sent it has since moved to
     /// another server.

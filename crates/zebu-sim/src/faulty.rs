@@ -28,7 +28,8 @@ pub(crate) struct Wrong {
     /// The `acceptedEpoch` value that still has to be saved. [`Bug::EpochFilesSwapped`] postpones saving it until after
     /// `currentEpoch` has been saved.
     accepted: Option<Epoch>,
-    /// The zxid at which this server believes that its log ends. The log on disk may still contain later transactions.
+    /// The target zxid of a faulty truncation. The server believes that its log ends here, but later transactions may
+    /// still be on disk.
     truncated: Option<Zxid>,
     /// Whether the disk has ever been nearly full while this process was running.
     pub(crate) was_low: bool,
@@ -43,8 +44,8 @@ impl Machine {
                 self.wrong.accepted = Some(epoch);
                 return Ok(());
             }
-            // The transactions that a learner receives from the leader can span several older epochs. A correct learner
-            // saves each of those epochs as `currentEpoch` while it logs them. The injected fault skips these saves.
+            // Injected fault: skip the intermediate updates of `currentEpoch`. When a correct learner catches up across
+            // several epochs, it updates the file for each epoch in turn.
             (Some(Bug::EpochClaimedEarly), EpochFile::Current) if epoch < self.accepted => return Ok(()),
             _ => self.store.write_epoch(file, epoch)?,
         }
@@ -205,8 +206,8 @@ fn cut_files(store: &Store, last: Zxid) -> Stored<()> {
     }
 }
 
-/// Returns the transaction as a server with the fault `bug` would decode it, or `None` if the fault does not affect it.
-/// The misdecoded transaction has no digest, so that the server does not detect the fault.
+/// Alters a transaction to simulate a server that misreads it because of `bug`. Also removes the digest, so that the
+/// server cannot detect the change. Returns `None` if the bug does not affect this transaction.
 pub(crate) fn understood(bug: Option<Bug>, txn: &Bytes) -> Option<Bytes> {
     if !matches!(bug, Some(Bug::CreateSkippedInMulti | Bug::DivergenceUnnoticed)) {
         return None;

@@ -1,10 +1,14 @@
 //! Simulates whole ensembles on a virtual clock, network and disk. Each run is determined by a seed.
 //!
-//! [`run`] starts an ensemble and injects faults for a while: crashes that lose unsynced data, crashes in the middle of
-//! a disk operation, failed syncs, full, nearly full and wiped disks, partitions in one or both directions, lost connections,
-//! pauses, clock jumps and long delays. Meanwhile, clients write, sync, read, watch, lose their connections, reconnect
-//! to other servers and fall silent. Then the faults stop. `run` checks that all servers serve the same history, that
-//! this history contains every acknowledged write, and that every request gets its reply.
+//! [`run`] starts an ensemble and injects faults for a while:
+//!
+//! * Servers: pauses, clock jumps, and crashes that lose unsynced data or interrupt a disk operation.
+//! * Disks: failed syncs, low or exhausted space, and wiped data.
+//! * Network: one-way and two-way partitions, lost connections, and long delays.
+//!
+//! Meanwhile, clients write, sync, read, set watches, move between servers and fall silent. After the faults stop,
+//! `run` checks that all servers have the same history, that no acknowledged write is missing, and that every request
+//! gets its reply.
 //!
 //! The simulated servers run the same `zebu-member` and `zebu-store` code as a real server. The simulator provides a
 //! virtual clock, disk and network (`server/machine.rs`), and makes no protocol decisions. The same seed and plan give
@@ -16,7 +20,7 @@
 //! * I2: there is only one committed history.
 //! * I3: no acknowledged write is lost.
 //! * I4: the leader of an epoch proposes its transactions in order.
-//! * I5, I6: durable data is removed only if a leader orders a truncation.
+//! * I5, I6: durable data is removed only if a leader requests a truncation.
 //! * I7: servers that have applied the same transactions have the same tree and sessions.
 //! * I8: ephemeral nodes exist exactly as long as their sessions.
 //! * I9: the ensemble serves clients within the time limits once the faults stop.
@@ -60,8 +64,8 @@ pub struct Plan {
     pub strangers: usize,
     /// Maximum time between membership changes, in virtual milliseconds; `None` for a fixed membership.
     pub change_ms_max: Option<u64>,
-    /// The weight of each voter in a hierarchical quorum, with one list per group and voters in order. Empty if there
-    /// are no groups.
+    /// Voter weights for a hierarchical quorum, with one list per group. The weights are assigned to the voters in
+    /// order of server id. Empty if there are no groups.
     pub groups: &'static [&'static [u64]],
     /// Number of clients.
     pub clients: usize,
@@ -73,8 +77,8 @@ pub struct Plan {
     pub has_observer_masters: bool,
     /// Whether observers write a log and snapshots (`syncEnabled`).
     pub observers_write_log: bool,
-    /// Enables three kinds of fault: servers restart as the other implementation (zebu or Java), are interrupted while
-    /// saving a tree received from the leader, or lose log files.
+    /// Enables three more faults: switching between zebu and Java ZooKeeper on restart, crashing while saving a tree
+    /// from the leader, and losing log files.
     pub is_mixed: bool,
     /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,

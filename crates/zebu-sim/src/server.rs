@@ -22,7 +22,8 @@ pub(crate) use self::machine::{Conditions, Kept, Machine, Stop};
 pub(crate) use self::steps::{Packet, Step};
 use crate::{Bug, Random};
 
-/// Marker file that identifies a new server. A server that has neither data nor this file has lost its data.
+/// Marker file that identifies a new server. If the data directory is empty and this file is missing, the server
+/// assumes that it has lost its data.
 pub(crate) const NEW_SERVER_MARKER: &str = "/data/initialize";
 
 /// A running process.
@@ -73,8 +74,8 @@ impl Process {
         }
         let (tree, recovered, recent) = load(&store)?;
         setup.peer.is_untrusted = !recovered.trustworthy;
-        // Write the initial empty snapshot, unless the server has lost its data. At its next startup, such a server
-        // would find a valid snapshot and wrongly conclude that its data is intact.
+        // Write the initial empty snapshot, unless the server has lost its data. An empty snapshot would hide the loss,
+        // because the data directory would look intact at the next startup.
         if recovered.needs_snapshot && recovered.trustworthy {
             write_snapshot(&store, &dump(&mut Tree::new(Settings::default())))?;
         }

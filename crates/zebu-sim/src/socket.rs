@@ -68,7 +68,7 @@ impl Socket {
 /// Output to a client.
 #[derive(Clone, Debug)]
 pub(crate) enum ToClient {
-    /// Encoded frames: responses that refuse a session, replies to requests, and watch events.
+    /// Encoded frames: handshake rejections, replies and watch events.
     Bytes(Vec<u8>),
     /// The session is established.
     Established(ConnectResponse),

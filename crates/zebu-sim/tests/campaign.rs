@@ -202,8 +202,8 @@ fn is_found(bug: Bug, name: &str, seeds: u64) -> bool {
     (0..seeds).any(|seed| run(seed, plan).is_err())
 }
 
-/// Checks that the simulator detects each injected fault. As a safety margin, each fault gets several times as many
-/// seeds as `campaign --bugs` needed to detect it.
+/// Checks that the simulator detects each injected fault within the given number of seeds. For a safety margin, these
+/// numbers are several times higher than those measured with `campaign --bugs`.
 fn are_found(bugs: &[(Bug, &str, u64)]) {
     let missed: Vec<Bug> = bugs
         .iter()

@@ -13,8 +13,8 @@ use zebu_proto::txn::TxnRecord;
 use zebu_proto::{AclList, SessionId, Value, Zxid};
 use zebu_store::{Compression, RealDisk, RecoverySink, Sections, SinkError, SnapshotDigest, Store, StoreOptions};
 
-/// The data to copy. Holds the source snapshot's contents, already encoded for the new snapshot, and the transactions
-/// that follow that snapshot.
+/// The data to copy: the contents of the source snapshot, encoded and ready to write, and the transactions logged after
+/// that snapshot.
 #[derive(Default)]
 struct Copy {
     sessions: (i32, Vec<u8>),

@@ -58,13 +58,15 @@ impl Store {
         self.shared().write_epoch(file, epoch)
     }
 
-    /// Reads both epochs at startup. `last` is the last transaction on disk. If an epoch file is missing, its value is
-    /// derived from the other data. A file that contradicts the data is an error.
+    /// Reads `acceptedEpoch` and `currentEpoch` at startup, and recreates either file if it is missing. `last` is the
+    /// zxid of the last transaction on disk.
     ///
-    /// The data may belong to a later epoch than `currentEpoch`. Java ZooKeeper logs a new leader's history, or writes
-    /// the leader's whole tree, before it updates `currentEpoch`. A crash in between may leave only the beginning of
-    /// that history. This server must then use the epoch of its last transaction. If it claimed the new leader's epoch,
-    /// it could win an election against servers that have the whole history (ZOOKEEPER-4643).
+    /// If `last` is from a later epoch than `currentEpoch`, this method raises `currentEpoch` to match. A crash during
+    /// synchronization can cause this, because Java ZooKeeper saves the leader's transactions or tree before it updates
+    /// `currentEpoch`.
+    ///
+    /// Adopting the new leader's epoch instead would be unsafe. The server may have only part of that leader's history,
+    /// yet it could then win an election against servers that have all of it (ZOOKEEPER-4643).
     ///
     /// # Errors
     /// If the files contradict the data or each other, cannot be read, or cannot be written.
@@ -136,10 +138,12 @@ impl Shared {
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), text.as_bytes());
         }
-        // Clients are waiting for the new leader, so save time by updating `currentEpoch` and `zebu.expected-log` with
-        // a single directory sync. A power failure may then undo either update, but loses no data, because the leader's
-        // transactions are already durable. Recovery ignores an outdated `zebu.expected-log`, and raises an outdated
-        // `currentEpoch` to the last transaction's epoch.
+        // Use one directory sync for both `currentEpoch` and `zebu.expected-log`, because clients are waiting for the
+        // new leader.
+        //
+        // A power failure before the sync may lose either update. This is safe, because the leader's transactions are
+        // already durable. Recovery ignores a stale `zebu.expected-log`, and raises a stale `currentEpoch` to the epoch
+        // of the last transaction.
         self.replace_unsynced(dir, file.name(), text.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;

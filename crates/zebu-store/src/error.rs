@@ -42,7 +42,7 @@ pub enum StoreError {
         /// Path of the lock file.
         path: PathBuf,
     },
-    /// A file is in the wrong directory for its type, and would be ignored there.
+    /// A log file is in the snapshot directory, or a snapshot is in the log directory, where it would be ignored.
     #[error(
         "{} would be ignored in this directory, because dataDir and dataLogDir differ. Move the file to {}, or, if \
          dataLogDir was changed, change it back",
@@ -93,7 +93,8 @@ pub enum StoreError {
         /// Why the newest snapshot could not be loaded.
         newest: Box<Self>,
     },
-    /// A snapshot is damaged. An older one can be loaded, but the log lacks some of the transactions between the two.
+    /// A snapshot is damaged. An older snapshot can be loaded, but the log lacks some of the transactions needed to
+    /// bring it up to date.
     #[error(
         "{damaged}; an older snapshot can be loaded, but the log lacks the transactions from there to {zxid}{}",
         replacement(damaged)
@@ -220,8 +221,8 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// Returns advice on replacing a snapshot that cannot be loaded. Returns an empty string for operating system errors,
-/// since the snapshot may be intact and the error already includes advice.
+/// Returns advice on how to replace an unreadable snapshot. For I/O errors, returns an empty string, because the
+/// snapshot may be intact and those errors carry their own advice.
 const fn replacement(error: &StoreError) -> &'static str {
     match error {
         StoreError::Io { .. } => "",

@@ -21,7 +21,8 @@ use crate::store::Shared;
 use crate::{EpochFile, StoreError, layout};
 
 impl Shared {
-    /// Replaces all other data on disk with `snapshot`, which is complete and durable under a temporary name.
+    /// Makes `snapshot` the only data on disk. The snapshot must already be fully written and synced under a temporary
+    /// name.
     pub(crate) fn install(&self, snapshot: &Path, zxid: Zxid) -> Result<(), StoreError> {
         let dir = &self.snapshot_dir;
         let path = dir.join(layout::snapshot_name(zxid, self.options.compression));
@@ -40,26 +41,26 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the epoch that `currentEpoch` must be raised to when a snapshot at `zxid` is installed. Returns `None`
-    /// if the file is missing or its epoch is already high enough.
+    /// Returns the epoch of `zxid` if it is higher than the one stored in `currentEpoch`. Returns `None` otherwise, or
+    /// if that file is missing.
     fn newer_epoch(&self, zxid: Zxid) -> Result<Option<Epoch>, StoreError> {
         let current = self.read_epoch(EpochFile::Current)?;
         Ok(current.map(|_| zxid.epoch()).filter(|epoch| Some(*epoch) > current))
     }
 
-    /// Prepares `currentEpoch` for installing a snapshot from a later epoch, `epoch`.
+    /// Prepares the `currentEpoch` file for the installation of a snapshot from a later epoch.
     ///
-    /// The epoch file and the data cannot be replaced in one atomic step. After a crash, the server must still start
-    /// with the right epoch, whether it finds the old data or the new snapshot.
+    /// The epoch file and the data cannot be replaced atomically. After a crash, the server must start with the right
+    /// epoch whether it finds the old data or the new snapshot. There are two cases:
     ///
-    /// If `currentEpoch` matches the epoch of the old data, this method removes the file. Both zebu and Java ZooKeeper
-    /// then take the epoch from the last transaction that they find. Otherwise, this method keeps the file and writes
-    /// the snapshot's epoch to `currentEpoch.tmp`. A Java server falls back on `currentEpoch.tmp` if its data is from a
-    /// later epoch than `currentEpoch`.
+    /// - If `currentEpoch` matches the epoch of the old data, the file is removed. Both zebu and Java ZooKeeper then
+    ///   take the epoch from the last transaction on disk.
+    /// - Otherwise, the file is kept, and the new epoch is written to `currentEpoch.tmp`. A Java server falls back on
+    ///   that file if its data is from a later epoch than `currentEpoch`.
     ///
-    /// A crash before the snapshot gets its final name leaves a stale `currentEpoch.tmp`. A Java server would read the
-    /// stale file only after crashing again, while receiving another leader's history. Java ZooKeeper's own temporary
-    /// files carry the same risk.
+    /// In the second case, a crash before the snapshot is renamed leaves a stale `currentEpoch.tmp`. A Java server
+    /// could take the wrong epoch from it, but only after a second crash while synchronizing with another leader. Java
+    /// ZooKeeper can leave such a stale file behind too.
     fn leave_epoch_open(&self, epoch: Epoch) -> Result<(), StoreError> {
         let log = layout::list_logs(&*self.disk, &self.log_dir)?
             .pop()

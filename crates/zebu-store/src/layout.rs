@@ -8,14 +8,15 @@ use crate::{Disk, RecoverySink, Sections, StoreError, snapshot};
 
 /// Subdirectory of `dataDir` and `dataLogDir` that holds the data files. The number is the format version.
 pub(crate) const VERSION_DIR: &str = "version-2";
-/// Prefix for files that are still being written. Leftovers from interrupted writes are removed when a store is opened.
-/// A suffix would not hide such files from a Java server, which reads every file whose name begins with `log.` or
-/// `snapshot.` and a number.
+/// Prefix for files that are still being written. Opening a store removes any that were left behind.
+///
+/// This has to be a prefix, because Java ZooKeeper reads every file whose name starts with `log.<number>` or
+/// `snapshot.<number>`, whatever its suffix.
 const TEMPORARY_PREFIX: &str = "zebu-tmp.";
 /// Suffix that Java ZooKeeper uses for incomplete files.
 const TEMPORARY_SUFFIX_JAVA: &str = ".tmp";
-/// Suffix that early versions of zebu (format 1) gave to files while writing them. Java ZooKeeper ignores the suffix,
-/// so a Java server may have loaded a complete snapshot with such a name and logged more transactions on top of it.
+/// Suffix that early versions of zebu (format 1) used for temporary files. A snapshot with this suffix may still be
+/// needed: Java ZooKeeper treats it as an ordinary snapshot, and may have logged later transactions on top of it.
 const TEMPORARY_SUFFIX_1: &str = ".zebu-tmp";
 /// Suffix that early versions of zebu (format 1) gave to a snapshot received from a leader. The snapshot kept this
 /// suffix until the older files had been removed.
@@ -23,7 +24,8 @@ const INSTALL_SUFFIX_1: &str = ".zebu-install";
 /// File that is locked while a store is open.
 pub(crate) const LOCK_FILE: &str = "zebu.lock";
 
-/// File that names the newest log file created by zebu. See `log/newest.rs`.
+/// Marker file that names the newest log file created by zebu, to show that this log file contains zebu's flush marks.
+/// See `log/newest.rs`.
 pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
 /// Marker file that names the newest log file created by zebu. Without this marker, recovery could not detect that the
 /// newest log file was deleted. See `log/newest.rs`.
@@ -126,9 +128,9 @@ impl SnapshotFile {
         suffix.is_some_and(|suffix| [TEMPORARY_SUFFIX_JAVA, TEMPORARY_SUFFIX_1, INSTALL_SUFFIX_1].contains(&suffix))
     }
 
-    /// Returns whether the file name ends in `.zebu-install`. Early versions of zebu (on-disk format 1) used this
-    /// suffix for a snapshot from a leader until they had deleted all older snapshots and logs. A leftover suffix means
-    /// that this cleanup was interrupted.
+    /// Returns whether the file name ends in `.zebu-install`, which indicates an interrupted snapshot installation.
+    /// Early versions of zebu (format 1) saved a leader's snapshot with this suffix, and removed the suffix only after
+    /// deleting all older snapshots and logs.
     pub(crate) fn is_half_installed(&self) -> bool {
         file_name(&self.path).is_some_and(|name| name.ends_with(INSTALL_SUFFIX_1))
     }

@@ -89,8 +89,8 @@ pub(crate) struct ConnectionCounts {
     pub(crate) dropped: Counter,
     /// Number of connections closed because they did not request a session in time.
     pub(crate) sessionless_expired: Counter,
-    /// How far the connection throttle's token bucket is below its capacity, in tokens. Sampled at each accepted
-    /// handshake.
+    /// Number of tokens missing from the connection throttle's bucket (capacity minus available tokens). Sampled at
+    /// each accepted handshake.
     pub(crate) token_deficit: Distribution,
 }
 
@@ -197,8 +197,8 @@ pub(crate) struct EnsembleCounts {
     /// Time from connecting to the leader until this server is synchronized with it, in milliseconds.
     pub(crate) follower_sync_ms: Distribution,
     pub(crate) observer_sync_ms: Distribution,
-    /// Number of learners that this leader synchronized: by sending only the missing transactions (`diffs`), or by
-    /// sending the whole tree (`snapshots`).
+    /// Number of times that this leader synchronized a learner. `diffs` counts transfers of only the missing
+    /// transactions, and `snapshots` counts transfers of the whole tree.
     pub(crate) diffs: Counter,
     pub(crate) snapshots: Counter,
     /// Number of learners being synchronized at the same time, counted separately for diffs and snapshots. Sampled
@@ -218,8 +218,8 @@ pub(crate) struct EnsembleCounts {
     /// Time from preparing a transaction until a learner acknowledges it, in milliseconds, keyed by server id.
     pub(crate) acks: Mutex<BTreeMap<i64, Distribution>>,
     pub(crate) learner_queues: LearnerQueues,
-    /// The value that `LeaderStats::divergences` had when the statistics were last reset. It is subtracted from the
-    /// reported count. The counter itself is never reset, because the node thread needs the total.
+    /// The value of `LeaderStats::divergences` at the last statistics reset. That counter cannot be cleared, because
+    /// the node thread needs the all-time total, so reports subtract this baseline instead.
     pub(crate) divergences_before: AtomicU64,
 }
 
@@ -236,9 +236,8 @@ pub(crate) struct AdminCounts {
     pub(crate) restores_limited: Counter,
     /// Duration of each successful restore, in milliseconds.
     pub(crate) restore_ms: Distribution,
-    /// Number of plain-text connections to an admin port that also accepts TLS. The admin server starts before this
-    /// struct exists, so it creates the counter itself. The counter is attached here once the server has loaded its
-    /// data.
+    /// Number of plain-text connections to an admin port that also accepts TLS. The admin server creates this counter,
+    /// because it starts before the other statistics exist. This field is set once the database has been loaded.
     pub(crate) plain: OnceLock<Arc<Counter>>,
 }
 

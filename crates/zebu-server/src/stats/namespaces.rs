@@ -91,14 +91,14 @@ impl Namespaces {
     }
 }
 
-/// The first `EXACT_READS` reads in a batch are measured individually. After that, only one read in every
-/// [`READS_PER_SAMPLE`] is measured, and the skipped reads are assumed to be similar. A server answers millions of
-/// reads per second, so examining every path would cost a few percent of throughput.
+/// Read sizes are sampled, because measuring millions of reads per second would cost a few percent of throughput. In
+/// each batch, the first `EXACT_READS` reads are all measured. After that, one read in every [`READS_PER_SAMPLE`] is
+/// measured and stands in for the others.
 const EXACT_READS: u64 = 8;
 const READS_PER_SAMPLE: u64 = 16;
 
-/// Collects the sizes of several reads or writes. Consecutive sizes for the same top-level node are added to the table
-/// in one step.
+/// Batches read or write sizes, so that consecutive requests under the same top-level node need only one update of the
+/// shared statistics.
 #[derive(Default)]
 pub(crate) struct Collected<'a> {
     name: &'a [u8],
@@ -138,8 +138,8 @@ impl<'a> Collected<'a> {
         }
     }
 
-    /// Adds the size of each node that a serialized transaction creates, changes or deletes: the length of its path
-    /// plus, except for deletions, the length of its data.
+    /// Records a write size for each node that the serialized transaction touches. The size is the path length plus the
+    /// data length, or just the path length for a deletion.
     ///
     /// Source: `DataTree.updateWriteStat`.
     pub(crate) fn add_txn(&mut self, to: &Namespaces, txn: &'a [u8]) {

@@ -3,8 +3,8 @@
 use super::namespaces::Namespaces;
 use super::values::Reading;
 
-/// Counts of refused writes. Writes are refused only where transactions are prepared: on the leader or a standalone
-/// server.
+/// Counts of writes rejected for exceeding a hard quota. Only a leader or standalone server counts any, because quotas
+/// are checked when a transaction is prepared.
 #[derive(Default)]
 pub(crate) struct QuotaRefusals(Namespaces);
 

@@ -51,8 +51,8 @@ impl Summary {
         if value > 0 {
             self.total.fetch_add(value.saturating_mul(count), Ordering::Relaxed);
         }
-        // The minimum and maximum rarely change, so write them only when necessary. As long as nothing is written,
-        // every core can keep its copy of the cache line.
+        // Check before writing: the minimum and maximum rarely change, and a needless write would invalidate the cache
+        // line on all other cores.
         if value < self.min.load(Ordering::Relaxed) {
             self.min.fetch_min(value, Ordering::Relaxed);
         }
@@ -179,8 +179,8 @@ impl Distribution {
         self.summary.read()
     }
 
-    /// Returns one quantile for each of `shares`, which range from 0 to 1 (0.5 is the median). All quantiles are 0
-    /// before the first measurement.
+    /// Returns the requested quantiles. Each element of `shares` is a fraction from 0 to 1, such as 0.5 for the median.
+    /// Returns zeros if nothing has been measured yet.
     pub(crate) fn quantiles<const N: usize>(&self, shares: [f64; N]) -> [u64; N] {
         self.quantiles_of(&self.counts(), shares)
     }

@@ -27,8 +27,8 @@ pub(super) struct Replaced {
     next: Instant,
 }
 
-/// Counts how many references to a node value come from unsent replies, and how many exist in total. If the total is
-/// higher, the tree still holds the value.
+/// Reference counts for one node value. If unsent replies account for all references, the value is no longer in the
+/// tree.
 #[derive(Default)]
 struct Found {
     /// Number of references from unsent replies.
@@ -70,9 +70,9 @@ impl Replaced {
         self.next = Instant::now() + started.elapsed() * PAUSE;
     }
 
-    /// Lowers the last measurement to account for replies that have since been sent and connections that have since
-    /// closed. Otherwise, the server would still seem short of memory, and would keep closing connections until the
-    /// next measurement.
+    /// Subtracts the memory freed since the last measurement, whether by sending replies or by closing connections.
+    /// Without this correction, the server would keep closing connections to relieve a memory shortage that is already
+    /// over.
     fn forget_freed(&mut self, shared: &Shared) {
         let conns = shared.conns.lock();
         self.by_conn.retain(|id, bytes| {
@@ -156,7 +156,7 @@ mod tests {
         const MIB: usize = 1 << 20;
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        // Stop the server, because its periodic check would interfere with this test.
+        // Stop the server, so that its background sweeper does not close connections during this test.
         server.request_stop();
         server.wait().unwrap();
         let shared = server.shared.clone();

@@ -179,7 +179,8 @@ mod tests {
 
     const AUTH: i32 = 100;
 
-    /// Programs that parse `cons` output, such as go-zookeeper's `FLWCons`, need every field.
+    /// `cons` must print every field even for a session that has sent no requests yet, because parsers such as
+    /// go-zookeeper's `FLWCons` require them all.
     #[test]
     fn new_and_resumed_sessions_have_all_fields_before_the_first_request() {
         let dir = tempfile::tempdir().unwrap();
@@ -211,7 +212,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut client = Client::new(server.client_address(), 30_000);
-        // The client may receive the handshake reply before the node thread has counted it.
+        // Wait for the counter, because the handshake reply can arrive before the node thread has counted it.
         until("the handshake is counted", || server.shared.stats.sent.get() == 1);
         let packet = |scheme| [&[0; 4][..], &string(scheme), &buffer(b"me:secret")].concat();
         let conn = server.shared.conns.lock().values().next().unwrap().clone();

@@ -146,8 +146,8 @@ impl Word {
 
 /// Maximum chunk size for copying a reply to the connection's outbox.
 const PIECE_BYTES: usize = 64 << 10;
-/// How long the server waits for a client to read more of its reply before closing the connection. The connection may
-/// be closed earlier: it has no session, so `nio.sessionlessCnxnTimeout` applies as well.
+/// The server closes the connection if the client stops reading its reply for this long. The connection has no session,
+/// so `nio.sessionlessCnxnTimeout` may close it sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Answers a four-letter word. The caller must flush the outbox afterwards.
@@ -200,8 +200,8 @@ fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Optio
     is_refused.then(|| "This ZooKeeper instance is not currently serving requests\n".into())
 }
 
-/// Answers a four-letter word while the server is still loading its data. Only `ruok`, `isro` and `envi` work at this
-/// stage. Any other word gets a refusal message, or no answer at all (`None`).
+/// Handles a four-letter word while the server is still loading its data. Only `ruok`, `isro` and `envi` work at this
+/// stage. For other commands, returns an error message, or `None` if there is no reply.
 pub(crate) fn answer_while_loading(word: Word, allowed: &FourLetterWords) -> Option<String> {
     refusal(word, allowed, false).or_else(|| match word {
         Word::Ruok => Some("imok".into()),
@@ -271,14 +271,14 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     })
 }
 
-/// Returns whether `word` is telnet's Ctrl-C sequence and the whitelist allows it. Ctrl-C closes the connection without
-/// a reply. It cannot be whitelisted by name, so it is allowed only if all four-letter words are, as in Java ZooKeeper.
+/// Returns whether `word` is telnet's Ctrl-C sequence and is whitelisted. Ctrl-C closes the connection without a reply.
+/// As in Java ZooKeeper, the only way to whitelist it is to allow all four-letter words.
 fn is_telnet_close_allowed(allowed: &FourLetterWords, word: Word) -> bool {
     word == Word::TelnetClose && *allowed == FourLetterWords::all()
 }
 
-/// Waits for a permit from the semaphore `turns`, then builds the reply to a slow command on another thread. Commands
-/// that share a semaphore run one at a time.
+/// Acquires the given semaphore, then builds the reply to a slow command on another thread. Commands that share a
+/// semaphore run one at a time.
 async fn assemble(
     turns: &Arc<Semaphore>,
     shared: &Arc<Shared>,
@@ -314,8 +314,8 @@ pub(crate) async fn on_another_thread<T: Send + 'static>(
     match spawned.await {
         Ok(answer) => Some(answer),
         Err(error) => {
-            // Either the server is stopping, or the code for this four-letter word panicked. A panic here affects
-            // nothing else.
+            // The task was cancelled by a shutdown, or it panicked. Logging the error is enough, because such a panic
+            // affects only this command.
             tracing::error!(%error, "cannot answer a four-letter word");
             None
         }

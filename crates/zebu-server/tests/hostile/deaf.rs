@@ -9,14 +9,14 @@ use crate::attack::{self, Attack};
 use crate::wire;
 use crate::witness::{self, LARGE, SMALL};
 
-/// How much the server's memory may grow because of unread replies and events. The server limits this unread output to
-/// 384 MiB in total, plus about 16 KiB per connection. The test allows more, because measured memory use, including
-/// buffers and allocator overhead, is about three times the server's limit.
+/// How much the server's memory may grow because of unread replies and events. The server caps these at 384 MiB in
+/// total, plus about 16 KiB per connection. The test's limit is higher because buffers and allocator overhead roughly
+/// triple the actual memory use.
 pub(crate) const UNSENT_BYTES_MAX: u64 = 1500 << 20;
 /// Number of requests that each connection sends without waiting for replies.
 const REQUESTS: i32 = 64;
-/// Number of reads in the multiRead request that all attackers send at the same time. The request is 3 KB and its reply
-/// is 220 KB. With more reads, just building the replies would delay the well-behaved client.
+/// Number of reads in each attacker's multiRead request, which makes the request 3 KB and its reply 220 KB. All
+/// attackers send at once, so building larger replies would by itself delay the well-behaved client.
 const ELEMENTS: usize = 200;
 
 pub(crate) fn large_values() -> Result<(), Failed> {

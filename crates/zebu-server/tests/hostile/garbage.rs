@@ -24,7 +24,7 @@ pub(crate) async fn attack(attack: Attack, number: usize) {
             continue;
         };
         let garbage = garbage(kind);
-        // The server may close the connection before it has read everything.
+        // Write errors are expected, because the server may close the connection before it has read everything.
         if stream.write_all(&garbage).await.is_err() {
             continue;
         }

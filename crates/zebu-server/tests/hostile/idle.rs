@@ -17,8 +17,8 @@ use crate::wire;
 const SESSION_BYTES_MAX: u64 = 2048;
 /// Number of sessions opened before the measurement, so that one-time allocations do not count.
 const WARM_UP: usize = 500;
-/// Number of sessions that send requests at the same time. The server's memory for handling requests grows with this
-/// number. With a small number, that memory reaches its peak during the warm-up and does not distort the measurement.
+/// Number of sessions that send requests at the same time. Kept small so that the memory for handling requests peaks
+/// during the warm-up, and is not mistaken for the cost of idle sessions.
 const AT_ONCE: usize = 20;
 /// Number of requests that each session sends before it becomes idle.
 const REQUESTS: i32 = 100;
@@ -26,8 +26,8 @@ const REQUESTS: i32 = 100;
 /// Opens all sessions, waits for all replies, and then measures the server's memory.
 pub(crate) fn run() -> Result<(), Failed> {
     let count = attack::connections() - WARM_UP;
-    // Disable huge pages, because they distort the measurement. Each thread and allocator size class would take memory
-    // in 2 MiB steps. That could inflate the result by half.
+    // Disable huge pages, which can inflate the result by 50%. With huge pages, memory grows in 2 MiB steps for every
+    // allocator size class on every thread.
     let target = Target::start_with(&[("MIMALLOC_ALLOW_THP", "0")]);
     let (_, no_rounds) = watch::channel(0);
     let attack = Attack::new(target.address(), no_rounds, count);

@@ -299,8 +299,8 @@ pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
     })
 }
 
-/// The server must not check the `Host` header of a request that carries a password. The request may come through a
-/// local proxy, which forwards the client's original `Host` header.
+/// A request with a valid password must be accepted whatever its `Host` header says. Such a request may come through a
+/// local proxy, which passes on the host name that the client used.
 #[test]
 fn callers_with_a_password_may_use_any_name_of_the_server() {
     let (_running, address) = start_with_superuser();
@@ -313,8 +313,8 @@ fn callers_with_a_password_may_use_any_name_of_the_server() {
         let answer = send_to("zk.example.org", address, line, credentials, b"");
         assert_eq!(answer.status, status, "{credentials}");
     }
-    // A web page could make a visitor's browser send this request, so the source address proves nothing. The server
-    // therefore rejects the request outright, whatever the ACL allows.
+    // With a foreign `Host` header, the server must reject IP-based authentication regardless of the ACL. A malicious
+    // web page could make a visitor's browser send such a request from a trusted address.
     let answer = send_to("zk.example.org", address, line, "authorization: ip\r\n", b"");
     assert!(answer.json()["error"].to_string().contains("web page"));
 }

@@ -37,7 +37,7 @@ fn write(running: &Running, client: usize, writing: &AtomicUsize) -> (u64, u64) 
             .try_send(op::SET_DATA, &set_data(&path, next.as_bytes()))
             .is_err()
         {
-            // Replies that the server sent before it stopped can still be read.
+            // The server has stopped. Count the replies that it had already sent.
             while session.reply().is_some() {
                 acknowledged += 1;
             }

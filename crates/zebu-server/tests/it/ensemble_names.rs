@@ -8,8 +8,8 @@ use crate::{Running, start};
 const AUTH: i32 = 100;
 const AUTH_FAILED: i32 = -115;
 
-/// Sends an auth packet that names this ensemble. Returns the reply, or `None` if the server closes the connection
-/// without a reply.
+/// Sends an `ensemble` auth packet with the given ensemble name. Returns the reply, or `None` if the server closes the
+/// connection without replying.
 fn answer(running: &Running, name: &[u8]) -> Option<Reply> {
     let mut client = Client::new(running.address, 10_000);
     let body = [0i32.to_be_bytes().to_vec(), string("ensemble"), buffer(name)].concat();

@@ -14,11 +14,11 @@ const PIECE: usize = 10_000;
 const REPLY_BYTES: u64 = 20;
 /// Number of requests that each of the other clients sends, one at a time.
 const ROUNDS: usize = 31;
-/// Maximum number of replies that the flooding client may receive while another client waits for a single reply. The
-/// test compares the median over all rounds with this limit.
+/// Maximum number of replies that the flooding client may receive while another client waits for one reply. The limit
+/// applies to the median over all rounds.
 ///
-/// An unfair server would far exceed the limit. Before turning to another client, it would read the flooding client's
-/// socket at least 128 times, and answer about 7,000 requests each time.
+/// An unfair server would send about 900,000 replies or more before turning to another client: at least 128 socket
+/// reads, with about 7,000 requests each.
 const ANSWERS_MAX: u64 = 100_000;
 
 /// Stops the flooding client when dropped. Otherwise, a failing test would wait for this client's threads forever.
@@ -39,7 +39,7 @@ fn exists(path: &str) -> Vec<u8> {
 fn a_flooding_client_does_not_delay_others() {
     let running = start(|_| {});
     let mut flooding = Client::new(running.address, 30_000);
-    // There are at least as many clients as server threads, so one of them shares its thread with the flooding client.
+    // Connect at least one client per server thread, so that some client shares a thread with the flooding client.
     let others: Vec<Client> = (0..8).map(|_| Client::new(running.address, 30_000)).collect();
     let body = exists("/x");
     let frame = [&12u32.to_be_bytes()[..], &op::EXISTS.to_be_bytes(), &body].concat();

@@ -173,8 +173,8 @@ fn a_client_without_the_required_identity_receives_an_error_and_is_closed() {
     assert_eq!(known.call(op::CLOSE_SESSION, b"").err, 0);
 }
 
-/// Replies reference large values in the tree instead of copying them, so even a long queue of replies takes hardly any
-/// memory.
+/// A client that pipelines many large reads must get every reply. The queued replies take hardly any memory, because
+/// they reference the values in the tree instead of copying them.
 #[test]
 fn pipelined_large_reads_after_a_write_are_answered() {
     let running = start(|_| {});
@@ -213,9 +213,9 @@ fn pipelined_lists_after_a_write_are_answered() {
     }
 }
 
-/// Checks the size limit that keeps a multiRead reply from using unbounded memory. A reply may contain one long child
-/// list, just as a getChildren reply may, but a second long list exceeds the limit. Node data is exempt, because the
-/// reply references the data in the tree instead of copying it.
+/// A multiRead reply has a size limit that bounds its memory use. The limit must allow one long child list, as
+/// getChildren does, but not two. Node data does not count toward the limit, because it is shared with the tree rather
+/// than copied.
 #[test]
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);

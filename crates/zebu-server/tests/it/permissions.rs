@@ -33,7 +33,7 @@ type Permitted = [[bool; 5]; 5];
 
 const EVERYTHING: Permitted = [[true; 5]; 5];
 const NOTHING: Permitted = [[false; 5]; 5];
-/// Each permission allows only its own operation.
+/// The expected results for a client that matches the ACL: each permission allows only the corresponding operation.
 const GRANTED: Permitted = {
     let mut granted = NOTHING;
     let mut index = 0;
@@ -44,9 +44,8 @@ const GRANTED: Permitted = {
     granted
 };
 
-/// Returns which operations `client` can perform when an ACL grants just one permission to the identity `scheme:id`.
-/// Each permission is tried on its own node under `folder`. `anybody` is a second client, used only to set up those
-/// nodes.
+/// Grants each permission in turn to the identity `scheme:id`, and returns which operations `client` can then perform.
+/// Each permission gets its own node under `folder`. The helper client `anybody` creates these nodes.
 fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
     anybody.create(folder, b"", 0);
     PERMISSIONS.map(|permission| {

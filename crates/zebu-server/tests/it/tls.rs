@@ -235,8 +235,8 @@ fn clients_that_are_not_trusted_are_refused_and_others_are_served() {
     for settings in [stranger, nobody] {
         let tunnel = Tunnel::new(server.port, settings);
         let mut socket = connect(tunnel.address);
-        // Ignore the result, because the client may be able to send a request before it learns that the server has
-        // refused it.
+        // The write may succeed or fail, depending on how soon the client learns that the server has rejected its TLS
+        // handshake.
         let _ = socket.write_all(&connect_request());
         assert!(ends(&mut socket));
     }

@@ -22,13 +22,13 @@ impl Durable {
         self.last = self.last.max(last);
     }
 
-    /// Records that the leader has ordered the server to truncate its log after `to`.
+    /// Records that the leader has instructed the server to truncate its log to the given zxid.
     pub(crate) fn truncated(&mut self, to: Zxid) {
         self.last = self.last.min(to);
     }
 
     /// Checks that a restarted server still has every epoch and transaction that it acknowledged (invariant I5). `own`
-    /// is what it loaded from disk. Returns a description of any loss.
+    /// is the history that the server loaded from disk. Returns `None` if nothing was lost.
     pub(crate) fn lost_by(&self, own: OwnHistory) -> Option<Lost> {
         let is_whole =
             own.accepted_epoch >= self.accepted && own.current_epoch >= self.current && own.last_zxid >= self.last;

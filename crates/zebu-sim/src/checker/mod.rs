@@ -27,15 +27,15 @@ pub(crate) struct Checker {
     acknowledged: BTreeSet<Zxid>,
     /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
-    /// Writes that were still unanswered when their client reconnected, keyed by each write's unique payload. Each
-    /// value describes the first reply after the reconnect: its zxid, and the epoch of the server that sent it. Used to
-    /// check that clients see their own earlier writes.
+    /// Used to check that clients see their own writes after reconnecting. The key is the unique payload of a write
+    /// that was still unanswered at the reconnect. The value is the zxid and server epoch of the first reply on the new
+    /// connection.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
-    /// Sessions for which a leader received a request after deciding to close them, each with that leader's epoch. The
-    /// checker allows a "session expired" reply for these sessions, even if the leader has not yet proposed the
-    /// `closeSession` transaction.
+    /// Sessions that a leader has decided to close, each with that leader's epoch. A session is added when another
+    /// request for it arrives. The checker accepts a "session expired" reply for these sessions even before
+    /// `closeSession` is proposed.
     ending: BTreeSet<(Epoch, SessionId)>,
 }
 
@@ -108,21 +108,21 @@ impl Checker {
         }
     }
 
-    /// Checks a newly established leader. Its epoch must have no other leader (invariant I1), and its history must
+    /// Checks a newly established leader. It must be the only leader of its epoch (invariant I1), and its history must
     /// begin with all committed transactions (invariant I3).
     ///
-    /// Any further transactions in its history now count as committed too. They must be a prefix of the previous
-    /// leader's uncommitted proposals. Uncommitted proposals from even earlier leaders must not reappear, because they
-    /// were discarded for good when the previous leader took over without them.
+    /// The history may also contain a prefix of the previous leader's uncommitted proposals, which now become
+    /// committed. It must not contain uncommitted proposals from any older leader, because those were permanently
+    /// discarded when the previous leader took over.
     pub(crate) fn established(&mut self, epoch: Epoch, sid: Sid, last: Zxid, state: u64) -> Verdict {
         let before = self.newest_epoch();
         if let Some(other) = self.leaders.insert(epoch, sid) {
             return Err(format!("epoch {epoch} has two leaders: {other} and {sid}"));
         }
         let (committed, _) = self.state();
-        // An outdated leader is allowed to lack transactions that were committed in later epochs. This happens if a
-        // leader is paused just before learning that a quorum has accepted its history, and a newer leader takes over
-        // during the pause. No harm results, because no server will follow the outdated leader again.
+        // A leader need not have the transactions from epochs later than its own. These can exist if the leader was
+        // paused at the end of synchronization and another server took over. That case is harmless, because no server
+        // will follow the replaced leader again.
         let is_late = before.is_some_and(|before| before > epoch);
         let needed = |zxid: &&Zxid| **zxid > last && !(is_late && zxid.epoch() > epoch);
         let missing: Vec<Zxid> = self.committed.iter().filter(needed).copied().collect();
@@ -160,8 +160,8 @@ impl Checker {
     pub(crate) fn committed_by_leader(&mut self, zxid: Zxid) -> Verdict {
         let (last, _) = self.state();
         if zxid <= last {
-            // A leader can be replaced before the acknowledgements for a transaction reach it. The old leader is still
-            // allowed to commit that transaction, provided that the new leader has already committed it.
+            // A deposed leader may receive late acknowledgements and commit an old transaction. This is valid only if
+            // the new leader has already committed the same transaction.
             let is_known = self.committed.binary_search(&zxid).is_ok();
             return if is_known {
                 Ok(())
@@ -279,9 +279,9 @@ impl Checker {
         }
     }
 
-    /// Records the first reply that a client gets after reconnecting, if one of its earlier writes was never answered.
-    /// `data` is the payload of that write. `zxid` is the zxid in the reply, and `epoch` is the replying server's
-    /// epoch.
+    /// Records the state that a client first saw after reconnecting with a write still unanswered. `data` is that
+    /// write's payload, `zxid` comes from the first reply on the new connection, and `epoch` is the epoch of the server
+    /// that replied.
     pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
         self.read_after.insert(data, (zxid, epoch));
     }
@@ -366,18 +366,17 @@ impl Checker {
         self.reference.sessions.given(given)
     }
 
-    /// Records that an epoch's leader received a request for a session it had already decided to close.
+    /// Records that the leader of `epoch` has decided to close `session`, and may therefore report it as expired.
     pub(crate) fn session_ends(&mut self, epoch: Epoch, session: SessionId) {
         self.ending.insert((epoch, session));
     }
 
-    /// Checks a server's claim that a session has expired. The claim is valid if the session is closed, or if the
-    /// leader of `epoch` has decided to close it. `epoch` must be the newest epoch; an earlier leader's decision does
-    /// not count.
+    /// Checks a "session expired" reply. The reply is valid if the session is closed, or if the current leader has
+    /// decided to close it. `epoch` must be the current leader's epoch.
     ///
-    /// The leader need not wait for `closeSession` to be committed, because any new request would be ordered after that
-    /// transaction. If the transaction is never committed, for example because the leader fails, the session stays open
-    /// without a client until it times out. Source: `SessionTrackerImpl.setSessionClosing`.
+    /// The leader may send this reply before `closeSession` is committed, because any new request would be ordered
+    /// after the close anyway. If the close is never committed, for example because the leader fails, the abandoned
+    /// session simply times out. Source: `SessionTrackerImpl.setSessionClosing`.
     pub(crate) fn session_refused(&self, session: SessionId, epoch: Epoch) -> Verdict {
         let mut of_epoch = self.proposed.range(Zxid::epoch_start(epoch)..);
         let is_decided = self.ending.contains(&(epoch, session)) || of_epoch.any(|(_, (txn, _))| closes(txn, session));

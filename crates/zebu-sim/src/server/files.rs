@@ -48,8 +48,8 @@ pub(crate) fn received(dump: &Dump) -> Tree {
     let mut loader = Loader::new(Settings::default());
     let mut at = 0;
     loop {
-        // Stop at the end marker, and do not expect a signature after it. The simulator sends trees in the snapshot
-        // file format, and only the network format has a signature.
+        // Stop at the end marker. On a real network a signature would follow, but the simulator sends trees in the
+        // snapshot file format, which has no signature.
         let (part, used) = match stream.decode(&dump.bytes[at..]) {
             Ok(Some(part)) => part,
             Ok(None) => break,
@@ -103,8 +103,8 @@ pub(crate) fn write_snapshot_for(store: &Store, dump: &Dump) -> Stored<()> {
     writer.install(sections(dump)).map(|_| ())
 }
 
-/// Loads the tree and the last zxid from disk. A simulated server's snapshot reflects a single point in time, so every
-/// stored digest must match the tree.
+/// Loads the tree and the last zxid from disk, and fails if any stored digest does not match the tree. The check can be
+/// this strict because simulated servers never write fuzzy snapshots.
 pub(crate) fn load(store: &Store) -> Stored<(Tree, Recovered, RecentHistory)> {
     let (tree, recovered, recent) = restore(store, Settings::default(), RECENT_COUNT)?;
     check_replayed(&tree).map_err(|what| StoreError::Unfinished {

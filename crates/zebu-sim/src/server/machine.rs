@@ -1,8 +1,8 @@
 //! A simulated member's environment: its disk, its clients, and its connections to other servers.
 //!
-//! The machine carries out [`Member`](zebu_member::Member)'s decisions and makes no protocol decisions of its own. Disk
-//! operations take virtual time. Anything that affects other servers is recorded as a [`Step`], which the simulated
-//! world then executes.
+//! `Machine` performs the I/O that [`Member`](zebu_member::Member) requests, and makes no protocol decisions of its
+//! own. Disk operations take virtual time. Any action that affects other servers is recorded as a [`Step`] for the
+//! simulator to execute later.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -62,8 +62,8 @@ pub(crate) struct Conditions {
     /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
     /// nearly full, not completely full, so writing to the log still succeeds.
     pub(crate) has_room: bool,
-    /// Countdown to a scheduled power failure. Saving an ensemble configuration takes several steps, and this many
-    /// steps succeed before the power fails. `None` if no power failure is scheduled.
+    /// Number of steps left until a scheduled power failure interrupts the saving of an ensemble configuration. `None`
+    /// if no power failure is scheduled.
     pub(crate) crash_in: Option<u64>,
 }
 
@@ -94,8 +94,8 @@ pub(crate) struct Machine {
     pub(crate) conditions: Conditions,
     /// Time spent so far in the current call into the server's protocol code, in virtual milliseconds.
     pub(crate) busy_ms: u64,
-    /// Queued actions that affect other servers, clients or the invariant checker. Each action is paired with the value
-    /// of `busy_ms` at which it happens.
+    /// Queued actions that affect other servers, clients or the invariant checker. Each action has a timestamp, in
+    /// virtual milliseconds since the current call into the protocol code began.
     pub(crate) steps: Vec<(u64, Step)>,
     /// Messages to other servers that have not been passed to the sockets yet.
     unsent: Vec<Step>,
@@ -122,8 +122,7 @@ pub(crate) struct Machine {
     transfers: BTreeMap<LearnerId, Transfer>,
     receiving: BTreeSet<LearnerId>,
     pub(crate) has_leader_progress: bool,
-    /// Whether this server's data is known to be complete, so that it may vote. A server that may have lost data must
-    /// not vote.
+    /// Whether this server's data is known to be complete. If not, the server must not vote.
     pub(crate) is_trusted: bool,
     /// Whether this server has acknowledged `NEWLEADER` since it last changed roles.
     pub(crate) has_acked_history: bool,
@@ -484,9 +483,9 @@ impl Outside for Machine {
     }
 
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {
-        // Occasionally schedule a power failure when the epoch being saved is lower than `acceptedEpoch`, to test
-        // recovery from that unusual state. The state arises while a learner catches up, because the learner saves each
-        // older epoch as `currentEpoch` before it logs that epoch's transactions.
+        // An epoch below `acceptedEpoch` means that this learner is partway through catching up: it saves each
+        // intermediate epoch before logging that epoch's transactions. Sometimes schedule a power failure here, to test
+        // recovery from this rare state.
         if epoch < self.accepted {
             self.interrupt();
         }
@@ -642,7 +641,7 @@ impl Outside for Machine {
         for id in self.transfers.keys().copied().collect::<Vec<_>>() {
             self.end_transfer(id);
         }
-        // Messages that have not been passed to the sockets yet are lost.
+        // Discard the messages that have not been passed to the sockets yet.
         self.unsent.clear();
         self.step(Step::EndLinks);
     }

@@ -23,9 +23,9 @@ const WAITING_MAX: usize = 6;
 const SHARED: [&str; 4] = ["/k0", "/k1", "/k2", "/k3"];
 /// The parent of the sequential nodes.
 pub(super) const QUEUE: &str = "/q";
-/// Time limit for a reply on a live connection when all servers are serving and there are no faults.
+/// Maximum time that a healthy ensemble may take to reply to a connected client.
 const ANSWER_MS_MAX: u64 = 1500;
-/// Time limit, in the absence of faults, for the leader to learn that a client was active on another server.
+/// Maximum time for a learner to report a client's activity to the leader when there are no faults.
 const HEARSAY_MS: u64 = 1000;
 
 /// A client.
@@ -338,7 +338,7 @@ impl World {
                 return self.connect_to_any(number);
             }
             3 => {
-                // The client hangs or is disconnected from the network, so its session may expire.
+                // Simulate a client that hangs or loses its network, possibly for long enough that its session expires.
                 self.clients[number].silent_until = self.now + self.random.between(500, 12_000);
                 return;
             }
@@ -487,9 +487,8 @@ impl World {
                     return Err(self.violation(format!("a request of client {number} is never answered (I9)")));
                 }
                 let received_at = client.received_at.max(client.silent_until);
-                // While the ensemble is still affected by faults, the client drops a connection that has been silent
-                // for too long. Once the ensemble has recovered, the client keeps waiting instead. A missing reply is
-                // then a server bug, and reconnecting would hide it.
+                // Drop an unresponsive connection, but only until the ensemble has recovered from the injected faults.
+                // After that, a missing reply is a server bug, and reconnecting would hide it.
                 if oldest.is_some() && now > received_at + timeout_ms * 2 / 3 && steady_since.is_none() {
                     self.hang_up(number);
                 } else if now > client.sent_at + timeout_ms / 3 {
@@ -706,9 +705,9 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
-                // Check that the refused write never takes effect. Skip this check if the client restarts its xids on
-                // each connection, because the error may belong to an earlier connection's request with the same xid.
-                // See `Learning::requester_of` in `zebu-node`.
+                // Check that the rejected write never takes effect. Skip clients that reuse xids after reconnecting,
+                // because they can receive an error that was meant for an earlier request with the same xid. See
+                // `Learning::requester_of` in `zebu-node`.
                 self.write_refused(asked.at, data.filter(|_| !restarts_xids(number)))?;
             }
             What::Write { data, names_path } => {

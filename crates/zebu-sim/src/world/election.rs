@@ -23,7 +23,7 @@ impl World {
         let mut delay = self.delay();
         if self.loses_notifications {
             match self.random.below(6) {
-                // The notification is lost, because a later one has replaced it in the sender's queue.
+                // Drop the notification, as if a newer one had replaced it in the sender's queue.
                 0 => return,
                 // Provoke a race at the end of the election. A server that has a quorum waits 200 ms for a better vote,
                 // so deliver this notification just before or just after that deadline.

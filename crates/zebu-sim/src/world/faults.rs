@@ -133,8 +133,8 @@ impl World {
             .iter()
             .all(|server| !config.is_participant(server.sid) || (server.is_refilled && server.was_trusted));
         if self.is_changing() {
-            // During a membership change, no server may lose its data: a server that is becoming a voter may already
-            // count towards a quorum.
+            // Do not wipe any server during a membership change. Even a non-voter may be about to become a voter, and
+            // may already count towards the new quorum.
             return false;
         }
         !config.is_participant(wiped.sid) || (all_whole && config.contains_quorum_where(|sid| sid != wiped.sid))

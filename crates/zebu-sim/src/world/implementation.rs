@@ -1,12 +1,12 @@
 //! Servers that switch between zebu and Java ZooKeeper when they restart.
 //!
-//! The simulated Java server runs zebu's protocol code, and differs only in how it uses files. Java ignores files whose
-//! names begin with `zebu`, so the simulator hides them while the Java server runs. Java keeps its old log when it
-//! saves a tree from the leader (`Machine::install`). When Java truncates its log to a zxid that the log lacks, it
-//! keeps one record too many (`Machine::cut`).
+//! The simulated Java server runs zebu's protocol code, and differs only in how it uses files:
 //!
-//! At every start, the simulator checks invariant I12: a Java server would load the same state without zebu's own
-//! files.
+//! - It does not see zebu's own files (`zebu*`), which the simulator hides while it runs.
+//! - It keeps its old log when it saves a tree from the leader (`Machine::install`).
+//! - It keeps one record too many when it truncates to a zxid that is not in its log (`Machine::cut`).
+//!
+//! At every startup, the simulator checks that zebu and Java would load the same state from the disk (invariant I12).
 
 use std::path::{Path, PathBuf};
 
@@ -27,37 +27,39 @@ pub(super) struct Private {
     pub(super) is_java: bool,
     /// Whether the next startup must use the simulated Java server instead of zebu. Set by scripted scenarios.
     pub(super) must_be_java: bool,
-    /// Whether the last process was a Java server, and zebu has not been started since.
+    /// Whether the files on disk were last used by a Java server rather than by zebu.
     is_left_by_java: bool,
     /// Files that only zebu reads, with their contents. They are hidden while a Java server runs.
     aside: BTreeMap<PathBuf, Vec<u8>>,
-    /// Log files that a power failure left partly written. Real Java ZooKeeper ignores the incomplete end of such a
-    /// file and leaves it unchanged. To imitate this, the simulator trims the file while the Java server runs, and
-    /// restores it afterwards. Each entry holds the path, the original contents and the trimmed contents.
+    /// Log files with a torn write at the end, as `(path, original contents, trimmed contents)`.
+    ///
+    /// A real Java server ignores a torn write but leaves it on disk. To imitate this, the simulator trims these files
+    /// before it starts a Java server, and restores them afterwards.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
     /// A tree that the server has received from the leader but has not finished saving. Used for
     /// [`Bug::InstallCompletedLate`].
     pub(super) interrupted: Option<Dump>,
-    /// Path of the snapshot affected by [`Bug::SnapshotOfOneProgram`]. That injected bug imitates a snapshot whose file
-    /// name only zebu recognizes. The simulator empties this file while a Java server runs, and restores it for zebu.
+    /// Path of the snapshot that [`Bug::SnapshotOfOneProgram`] hides from Java servers, as if only zebu recognized its
+    /// file name. The simulator empties the file while a Java server runs, and restores it for zebu.
     pub(super) snapshot: Option<PathBuf>,
 }
 
 impl Private {
     /// Records that a tree from the leader has replaced the server's files.
     pub(super) fn installed(&mut self) {
-        // When running as zebu, discard any half-saved tree, because the new tree supersedes it. When running as Java,
-        // keep the half-saved tree, because a Java server would not know that it exists.
+        // The new tree supersedes any tree that zebu had only partly saved, so zebu discards the partial one. A Java
+        // server does not know about the partial tree, and therefore leaves it in place.
         self.interrupted.take_if(|_| !self.is_java);
     }
 }
 
 impl World {
-    /// Chooses whether a server restarts as zebu or as simulated Java ZooKeeper, and prepares its files accordingly. In
-    /// either case, returns the state that Java would load from the disk. `check_meaning` later compares it with what
-    /// the server actually loaded.
+    /// Chooses whether a server restarts as zebu or as simulated Java ZooKeeper, and prepares its files accordingly.
+    ///
+    /// Always returns the state that a Java server would load from the disk, so that the caller can compare it with the
+    /// state that is actually loaded (see `check_meaning`).
     pub(super) fn choose_implementation(&mut self, index: usize) -> Result<Standing, Refusal> {
         let wants_java = self.plan.is_mixed && self.random.once_in(3);
         let server = &mut self.servers[index];
@@ -80,9 +82,9 @@ impl World {
                 private.is_left_by_java = true;
                 let logs = java::files(disk, "log").into_iter();
                 private.torn.extend(logs.filter_map(|(_, path)| cut_log(disk, path)));
-                // Use a milder kind of power failure while the Java server runs: the end of the log may be lost, but no
-                // gaps appear. Java ZooKeeper does not record how much of its log was synced, so a gap near the end
-                // would look like corruption.
+                // While a Java server runs, let power failures cut off the end of the log but not leave holes in it.
+                // Java does not record how much of its log was synced, so recovery could not distinguish a hole in
+                // unsynced data from corruption.
                 disk.set_tear(Tear::Prefix);
                 let epoch = standing.current.to_string().into_bytes();
                 disk.damage(&Path::new(java::DIR).join("currentEpoch"), |bytes| *bytes = epoch);
@@ -112,9 +114,10 @@ impl World {
         found
     }
 
-    /// Checks that zebu has loaded the same state that a Java server would (invariant I12). A Java server is allowed to
-    /// refuse to start in only two cases: a power failure left the end of the log partly written, or an earlier Java
-    /// server left inconsistent files.
+    /// Checks that zebu has loaded the same state that a Java server would (invariant I12).
+    ///
+    /// The check also fails if a Java server could not start from these files. There are two exceptions: a log that was
+    /// torn by a power failure, and inconsistent files left behind by an earlier Java server.
     pub(super) fn check_meaning(&mut self, index: usize, found: &Result<Standing, Refusal>) -> Outcome<()> {
         let server = &mut self.servers[index];
         let is_left_by_java = std::mem::replace(&mut server.private.is_left_by_java, server.private.is_java);
@@ -122,8 +125,8 @@ impl World {
             return Ok(());
         };
         if !server.private.is_java {
-            // While zebu runs, allow a power failure to lose any unsynced sector, rather than only the end of a file.
-            // This cannot leave gaps in what a Java server wrote earlier, because zebu synced the log during recovery.
+            // While zebu runs, let power failures lose any unsynced sector, not just the end of a file. Records that a
+            // Java server wrote earlier are not at risk, because zebu synced the log during recovery.
             server.disk.set_tear(Tear::Sectors);
         }
         let own = Standing {
@@ -144,8 +147,8 @@ impl World {
         Ok(())
     }
 
-    /// Remembers a tree from the leader, or its snapshot's path, if an injected fault will need it later. Called just
-    /// before the server saves the tree.
+    /// Called just before a server saves a tree from the leader. Records the tree or the path of its snapshot file, for
+    /// the injected faults that need them later.
     pub(super) fn note_installation(&mut self, index: usize, dump: Dump) {
         let bug = self.plan.bug;
         let server = &mut self.servers[index];
@@ -172,9 +175,9 @@ impl World {
         let noted = String::from_utf8(server.disk.contents(&note).unwrap_or_default()).unwrap_or_default();
         // The server needs its newest log file at startup only if every snapshot predates that file.
         let is_needed = java::files(&server.disk, "snapshot").pop() < Some((first, PathBuf::new()));
-        // Delete the log file only if the server will notice the loss at startup. The server relies on a marker file
-        // that names the newest log file. The marker is out of date if Java wrote the log file, or if zebu crashed
-        // before updating the marker.
+        // Delete the log file only if `zebu.expected-log` names it, because otherwise the server could not detect the
+        // loss at startup. That marker may be out of date if Java wrote the log file, or if zebu crashed before
+        // updating the marker.
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let is_noted = is_current(&server.disk, &noted, &name);
         if !is_noted || !is_needed || server.private.is_java || !self.may_be_wiped(index) {
@@ -224,10 +227,11 @@ fn cut_log(disk: &SimDisk, path: PathBuf) -> Option<(PathBuf, Vec<u8>, Vec<u8>)>
     Some((path, torn, cut))
 }
 
-/// Discards zebu's `zebu.expected-log` marker if the log file that it names no longer exists. This corrects an
-/// inaccuracy in the simulation. The simulated Java server runs zebu's storage code, which deletes a log file that has
-/// no complete record. A real Java server would keep the file or write another with the same name, so the marker would
-/// stay valid.
+/// Discards the `zebu.expected-log` marker if the log file that it names is gone, so that zebu does not report a lost
+/// log.
+///
+/// Only the simulation needs this. The simulated Java server runs zebu's storage code, which deletes log files that
+/// have no complete record. A real Java server would keep or recreate the file.
 fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
     let dir = Path::new(java::DIR);
     let note = dir.join(EXPECTED_LOG);
@@ -266,8 +270,8 @@ fn listing(disk: &SimDisk) -> String {
 fn private_files(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = Path::new(java::DIR);
     let entries = disk.entries(dir).unwrap_or_default();
-    // Leave out `zebu.refilling`, so that it is not hidden from the simulated Java server. That server runs zebu's
-    // protocol code, which needs this marker file while it fetches lost data from the leader.
+    // Keep `zebu.refilling` visible to the simulated Java server. That server runs zebu's protocol code, which needs
+    // this marker file while it fetches lost data from the leader.
     let is_private = |name: &str| name.starts_with("zebu") && name != "zebu.refilling";
     let private = entries.into_iter().filter(|entry| is_private(&entry.name));
     private.map(|entry| dir.join(entry.name)).collect()

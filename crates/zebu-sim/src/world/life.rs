@@ -17,9 +17,8 @@ impl World {
         if self.servers[index].process.is_some() {
             return Ok(());
         }
-        // Advance the wall clock until the server's start time differs from all its earlier start times. After the
-        // clock has been set back, a start time could otherwise repeat, and the server would reuse session ids (as in
-        // Java ZooKeeper).
+        // Make sure that a server never starts twice at the same wall-clock time, which could happen after its clock is
+        // set back. As in Java ZooKeeper, session ids are derived from the start time, so they would be reused.
         while !self.started_at.insert((index, self.now_at(index).wall.0)) {
             self.servers[index].wall_ahead += 1;
         }
@@ -64,14 +63,14 @@ impl World {
         };
         server.generation += 1;
         if !server.was_trusted {
-            // When setting up a new ensemble, the operator creates a marker file that lets the servers start with empty
-            // disks. If the first startup was interrupted, the operator creates the file again.
+            // Create the marker file that lets a new server start with an empty disk, as an operator would when setting
+            // up an ensemble. If the first startup is interrupted, the file is created again.
             server.disk.damage(server::NEW_SERVER_MARKER.as_ref(), |_| {});
         }
         let node = NodeConfig {
             sid: server.sid,
-            // Derive the session id salt from the restart counter. Drawing a random number here would change all later
-            // random decisions in the simulation.
+            // Derive the salt for session ids from the restart count. A random salt would shift the simulator's random
+            // sequence, so existing seeds would no longer reproduce the same runs.
             session_salt: u16::try_from(server.generation * 251 % 65_536).unwrap_or(0),
             tick_ms: TICK_MS,
             session_timeout_ms_min: SESSION_MS_MIN,

@@ -11,7 +11,7 @@ use zebu_zab::Members;
 use super::*;
 
 /// Formats a server's address and role for the ensemble configuration, such as `127.0.0.1:2001:3001:participant;4001`.
-/// With `place` 0, the server gets its usual ports. With `place` 1, it gets alternative ports.
+/// `place` selects the set of ports: 0 for the server's usual ports, or 1 for its alternative ports.
 pub(super) fn line(sid: Sid, place: u64, role: Role) -> String {
     let role = match role {
         Role::Participant => "participant",
@@ -100,9 +100,9 @@ impl World {
 
     // Invariants.
 
-    /// Checks that a newly started server is aware of the last membership change in its log (invariant I10). Otherwise,
-    /// the server would count votes using the old membership. As leader, it could then commit the change without a
-    /// quorum of the new members.
+    /// Checks that a newly started server knows about the last membership change in its log (invariant I10). A server
+    /// that missed the change would count only the old members' votes, so as leader it could commit the change without
+    /// a quorum of the new members.
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
@@ -131,14 +131,13 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a configuration takes effect only after quorums of both the new and the previous configuration have
-    /// saved it (I10). Every later leader then needs a vote from a server that knows the new configuration.
+    /// Checks that a configuration takes effect only after quorums of both the old and the new configuration have saved
+    /// it (I10). This rule ensures that every later election involves a server that knows the new configuration.
     fn check_config(&mut self, config: &Arc<QuorumConfig>) -> Outcome<()> {
         let newest = self.config.clone();
         if config.version <= newest.version {
-            // This configuration is not newer than the current one, so it must have taken effect before. Activating it
-            // again is harmless, and happens when a deposed leader completes a change that its successor has already
-            // completed.
+            // Activating an old configuration is valid only if that configuration has taken effect before. This
+            // happens, harmlessly, when a deposed leader completes a change that its successor has already completed.
             return if self.configs.contains(&config.version) {
                 Ok(())
             } else {
@@ -172,10 +171,11 @@ impl World {
         Ok(())
     }
 
-    /// Checks that a new leader uses the newest configuration (invariant I10). The check is skipped if that
-    /// configuration was created in a later epoch than the leader's own. This can happen if the leader is paused just
-    /// before it finishes synchronizing with a quorum, and another leader takes over. It is harmless, because the
-    /// paused leader can no longer commit anything.
+    /// Checks that a new leader uses the newest configuration (invariant I10).
+    ///
+    /// A leader is not expected to know configurations from epochs later than its own. These can exist if the leader
+    /// was paused at the end of synchronization and another server took over. That case is harmless, because the
+    /// replaced leader can no longer commit anything.
     pub(super) fn check_members(&self, sid: Sid, epoch: Epoch, own: ConfigVersion) -> Outcome<()> {
         let is_later = Zxid(self.config.version.0).epoch() > epoch;
         if self.is_dynamic() && own < self.config.version && !is_later {
@@ -198,8 +198,8 @@ impl World {
         let pause = self.random.between(most / 10, most).max(1);
         self.at(pause, Event::Change);
         if self.servers.iter().any(|server| !server.is_refilled) {
-            // Do not change the membership while a server is still restoring its data. After the change, the ensemble
-            // might consist of this server alone.
+            // Do not change the membership while a wiped server is still resynchronizing. The change could leave that
+            // server as the only member, and the data would be lost.
             return Ok(());
         }
         if self.random.once_in(4) {

@@ -46,7 +46,7 @@ const TICK_MS: u64 = 200;
 const INIT_TICKS: u64 = 20;
 /// `syncLimit`.
 const SYNC_TICKS: u64 = 10;
-/// Maximum interval between notifications from a server that is looking for a leader.
+/// Maximum interval between a server's election notifications while it is looking for a leader.
 const REPEAT_MS_MAX: u64 = 2000;
 /// Time limit for a fault-free ensemble to start serving clients, in virtual milliseconds (invariant I9). It is long
 /// enough to detect dead connections and then hold an election, even if a few votes have to be resent.
@@ -64,8 +64,8 @@ struct Server {
     process: Option<Process>,
     /// The server process's connection to the leader.
     leader_link: Option<LearnerId>,
-    /// A counter that distinguishes the server's current process from those before a restart. Events with a lower value
-    /// were meant for an earlier process and are ignored.
+    /// Increases with every restart of the server. Events that carry an older generation were meant for a previous
+    /// process, and are ignored.
     generation: u64,
     /// When the process's next wake-up is due.
     wake_at: Option<u64>,
@@ -80,8 +80,8 @@ struct Server {
     clock_ahead: u64,
     /// Sum of all adjustments to the server's wall clock, in milliseconds. Negative if the clock was set back overall.
     wall_ahead: i64,
-    /// Whether the server has ever started with a data directory that allowed it to vote. An empty directory allows
-    /// this only when a new ensemble is being set up.
+    /// Whether the server has ever been eligible to vote at startup. To be eligible, a server must either have its data
+    /// or be part of a newly created ensemble.
     was_trusted: bool,
     /// Whether the server was removed permanently.
     is_gone: bool,
@@ -192,8 +192,8 @@ pub(crate) struct World {
     config: Arc<QuorumConfig>,
     /// The versions of all configurations that have taken effect.
     configs: BTreeSet<ConfigVersion>,
-    /// Countdown to a scheduled power failure. Saving an ensemble configuration takes several steps, and this many
-    /// steps succeed before the power fails. `None` if no power failure is scheduled.
+    /// Number of steps left until a scheduled power failure interrupts the saving of an ensemble configuration. `None`
+    /// if no power failure is scheduled.
     crash_in: Option<u64>,
     /// The connections between learners and the servers they follow.
     conns: BTreeMap<LearnerId, Link>,
@@ -220,15 +220,15 @@ pub(crate) struct World {
     is_healed: bool,
     /// Whether clients are still sending requests.
     has_clients: bool,
-    /// Whether leaders imitate a quirk of Java ZooKeeper: they may order a learner to truncate its log to the start of
-    /// an epoch (zxid counter 0). Learners must cope with this, although no transaction has that zxid.
+    /// Whether leaders sometimes instruct a learner to truncate its log to the start of an epoch (zxid counter 0), as
+    /// Java leaders do. No transaction has that zxid, but learners must still handle the request.
     cuts_at_epoch_starts: bool,
     /// Whether followers acknowledge each transaction individually during synchronization, before they acknowledge
     /// `NEWLEADER`. Some Java releases do this.
     acknowledges_early: bool,
     /// Whether leaders send commits to followers that are not serving clients yet, as Java leaders do.
     commits_early: bool,
-    /// Whether notifications may be lost, duplicated and delayed.
+    /// Whether election notifications may be lost, duplicated and delayed.
     loses_notifications: bool,
     /// A scheduled connection failure: the learner's index, and how many more packets it receives from the leader
     /// before the connection breaks.
@@ -286,8 +286,8 @@ impl World {
             has_clients: true,
             cuts_at_epoch_starts: false,
             acknowledges_early: false,
-            // In runs with an odd seed, leaders also send commits to followers that are not serving clients yet.
-            // Followers must work with and without these commits.
+            // Followers must work whether or not they receive commits before they start serving clients. To test both
+            // cases, leaders send these early commits only in runs with an odd seed.
             commits_early: seed % 2 == 1,
             loses_notifications: false,
             cut_after: None,
@@ -350,8 +350,8 @@ impl World {
 
     /// Runs until a condition holds. Returns a violation if this takes longer than `ms_max`.
     fn run_until(&mut self, ms_max: u64, is_so: impl Fn(&Self) -> bool) -> Outcome<()> {
-        // Allow extra time for a leader to send its tree to a learner. That takes up to 50 chunks, and each chunk takes
-        // half of `piece_ms_max` on average.
+        // Allow extra time for a leader to send its tree to a learner: up to 50 chunks, at an average of `piece_ms_max
+        // / 2` milliseconds each.
         let deadline = self.now + ms_max + 50 / 2 * self.plan.piece_ms_max;
         while !is_so(self) {
             if self.now > deadline {
@@ -372,9 +372,9 @@ impl World {
             let sid = self.servers[index].sid;
             let expected = self.checker.state();
             let Kept { committed, next } = self.servers[index].kept.borrow().clone();
-            // Check that the server has discarded any proposed configuration that never took effect. Ignore a proposal
-            // that is not newer than the committed configuration: it is obsolete, and a power failure may have
-            // prevented its removal.
+            // Check that the server has discarded any proposed configuration that never took effect. Only proposals
+            // newer than the committed configuration matter. A power failure may leave an older one on disk, but the
+            // server no longer uses it.
             let lost = next.map(|next| next.version).filter(|next| *next > committed.version);
             if let Some(lost) = lost.filter(|lost| !self.configs.contains(lost)) {
                 return Err(self.violation(format!("server {sid} relies on list {lost}, which was lost (I10)")));
@@ -585,7 +585,7 @@ impl World {
         Side { server, generation }
     }
 
-    /// Returns the process that `side` refers to, if it is still running.
+    /// Returns the process with the given server index and generation, if it is still running.
     fn process_of(&mut self, side: Side) -> Option<&mut Process> {
         let server = &mut self.servers[side.server];
         server.process.as_mut().filter(|_| server.generation == side.generation)

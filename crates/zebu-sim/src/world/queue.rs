@@ -32,19 +32,19 @@ impl Key {
     }
 }
 
-/// Future events, ordered by time. Events in the same millisecond are ordered by serial number.
+/// Future events, ordered by time and then by serial number.
 ///
-/// Most events are due within a few milliseconds and are added in the order of their serial numbers. These need no
-/// sorting: each of the next [`LANES`] milliseconds has a first-in, first-out lane. All other events go into a heap.
-/// Lanes and heap hold only keys, because events are large.
+/// Most events are due within a few milliseconds and are added in serial number order, so they need no sorting. They go
+/// into FIFO queues called lanes, one for each of the next [`LANES`] milliseconds. All other events go into a heap.
+/// Events are large, so they are stored separately, and the lanes and the heap hold only sort keys.
 pub(super) struct Queue<E> {
     /// One FIFO queue of event keys for each millisecond in `earliest..earliest + LANES`. The queue for `time` is at
     /// index `time % LANES`.
     lanes: [VecDeque<Key>; u64::BITS as usize],
     /// Bit `n` is set if lane `n` is not empty.
     occupied: u64,
-    /// The first millisecond that `lanes` covers. Removing an event from the queue advances this value to the event's
-    /// due time. The value never decreases.
+    /// Start of the time window that `lanes` covers, in milliseconds. Advances to each event's due time as the event is
+    /// popped, and never decreases.
     earliest: u64,
     heap: BinaryHeap<Reverse<Key>>,
     slots: Vec<Option<E>>,
@@ -103,8 +103,8 @@ impl<E> Queue<E> {
         Some((time, self.slots[slot].as_ref()?))
     }
 
-    /// Finds the event that is due first. Returns its sort key and where the key is stored: `Some` index into `lanes`,
-    /// or `None` for `heap`.
+    /// Returns the sort key of the earliest event, and the index of the lane that holds it. The index is `None` if the
+    /// key is in the heap.
     #[inline]
     fn first_key(&self) -> Option<(Key, Option<usize>)> {
         let start = (self.earliest % LANES) as u32;

@@ -383,7 +383,7 @@ impl World {
         self.break_link(id, |_| true);
     }
 
-    /// Breaks a connection without notifying the process `by`. Only the other end is notified.
+    /// Breaks a connection so that only one end notices. `by` is the end that does not notice.
     pub(super) fn cut_unnoticed(&mut self, id: LearnerId, by: Side) {
         self.break_link(id, |side| side != by);
     }

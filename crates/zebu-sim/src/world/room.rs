@@ -7,9 +7,9 @@ use zebu_node::Stopped;
 use super::*;
 use crate::server::Machine;
 
-/// Time limit for a server with free disk space to become leader, in virtual milliseconds. A leader with a nearly full
-/// disk may step down, get re-elected, and then wait ten minutes before it steps down again. The limit allows for that
-/// wait plus the normal recovery time.
+/// Time limit for leadership to move to a server with free disk space, in virtual milliseconds. It is ten minutes
+/// longer than the normal recovery time, because a leader that is re-elected despite its nearly full disk waits that
+/// long before stepping down again.
 const HANDOVER_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
 /// How long a server must stay leader to count as stable, in virtual milliseconds. This is longer than a leadership
 /// handover and the election that follows.
@@ -62,9 +62,11 @@ impl World {
         }
     }
 
-    /// Checks how the ensemble handles nearly full disks when there are no other faults. If any voters have free disk
-    /// space, one of them must become leader. If none do, leadership must still settle. As soon as there is space
-    /// again, the ensemble must accept writes.
+    /// Checks how an otherwise healthy ensemble handles nearly full disks:
+    ///
+    /// - If some voters have free disk space, one of them must become leader.
+    /// - If no voter has free space, the ensemble must still settle on a leader.
+    /// - Once space is freed, the ensemble must accept writes again.
     pub(super) fn check_room(&mut self) -> Outcome<()> {
         let all = 0..self.servers.len();
         let voters: Vec<usize> = all.clone().filter(|index| self.is_voter(*index)).collect();
@@ -75,7 +77,7 @@ impl World {
             }
         }
         let begun = self.now;
-        // Waiting for the new leader may take ten virtual minutes, so send fewer client requests in the meantime.
+        // Slow the clients down to keep the simulation fast, because the leader change may take ten virtual minutes.
         let request_ms_max = std::mem::replace(&mut self.plan.request_ms_max, 2000);
         self.run_until(HANDOVER_MS_MAX, Self::has_leader_with_room)
             .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;
@@ -134,7 +136,8 @@ impl World {
         (0..self.servers.len()).any(|index| self.leads(index) && self.servers[index].low_until <= self.now)
     }
 
-    /// Handles the refusal of a write sent at time `at`.
+    /// Records that a write was rejected for lack of disk space, and checks that the rejection was justified. `at` is
+    /// the time when the write was sent.
     pub(super) fn write_refused(&mut self, at: u64, data: Option<Vec<u8>>) -> Result<(), String> {
         self.report.refused += 1;
         if self.steady_since.is_some_and(|steady| at > steady) {
@@ -147,7 +150,7 @@ impl World {
     }
 }
 
-/// Prefixes a violation's description with `why`.
+/// Adds context to the start of a violation's description.
 fn because(why: &str, violation: Violation) -> Violation {
     let Violation { what, at_ms } = violation;
     let what = format!("{why}: {what}");

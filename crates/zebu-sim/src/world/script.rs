@@ -16,9 +16,9 @@ use super::*;
 /// [`Violation`].
 pub struct Ensemble {
     world: World,
-    /// Maps each server's index to the client that connects only to that server.
+    /// The index of each server's dedicated client, keyed by server index.
     clients: BTreeMap<usize, usize>,
-    /// Recorded notifications to deliver a second time: sender, receiver and content.
+    /// Election notifications saved for duplicate delivery, as `(sender, receiver, message)`.
     doubled: Vec<(usize, usize, Rc<[u8]>)>,
 }
 
@@ -210,7 +210,7 @@ impl Ensemble {
         self.world.servers[index].stalled_until = self.world.now + ms;
     }
 
-    /// Makes a server's disk nearly full for `ms`. The server can still write its log.
+    /// Makes a server's disk nearly full for `ms` milliseconds. The server can still write its log.
     pub fn fill_disk(&mut self, index: usize, ms: u64) {
         self.world.fill(index, ms);
     }
@@ -244,8 +244,8 @@ impl Ensemble {
         self.world.blocked.clear();
     }
 
-    /// Makes leaders imitate a quirk of Java ZooKeeper: they may order a learner to truncate its log to the start of an
-    /// epoch (zxid counter 0), although no transaction has that zxid.
+    /// Lets leaders instruct a learner to truncate its log to the start of an epoch (zxid counter 0), even though no
+    /// transaction has that zxid. This imitates a quirk of Java ZooKeeper.
     pub fn cut_at_epoch_starts(&mut self) {
         self.world.cuts_at_epoch_starts = true;
         let faults = self.world.faults();
@@ -282,7 +282,7 @@ impl Ensemble {
         }
     }
 
-    /// Delivers the recorded notifications a second time.
+    /// Delivers duplicates of the election notifications that `double_notification` saved.
     pub fn deliver_doubled(&mut self) {
         for (from, to, notification) in self.doubled.drain(..) {
             self.world.at(1, Event::Notify { from, to, notification });
@@ -332,8 +332,8 @@ impl Ensemble {
         self.world.ask_for_change(leader, &change)
     }
 
-    /// Schedules a power failure in the middle of saving an ensemble configuration. Saving takes several steps, and
-    /// `steps` of them succeed before the server loses power.
+    /// Schedules a power failure that interrupts the saving of an ensemble configuration after the given number of
+    /// steps.
     pub const fn crash_in(&mut self, steps: u64) {
         self.world.crash_in = Some(steps);
     }

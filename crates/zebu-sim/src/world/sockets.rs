@@ -49,9 +49,8 @@ impl World {
         Some(conn)
     }
 
-    /// Chooses a message's delivery time, and returns it in milliseconds from now. The delay is the sender's own delay,
-    /// `ms`, plus a random network delay, but a message never overtakes an earlier one. `end` identifies the receiver:
-    /// 0 for the server, 1 for the client.
+    /// Returns how many milliseconds from now a message will arrive: `ms` plus a random network delay, extended if
+    /// necessary to keep messages in order. `end` is 0 if the receiver is the server, or 1 if it is the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
         let at = self.now + ms + self.random.between(1, 6);
         let line = self.lines.get_mut(&conn)?;
@@ -75,8 +74,7 @@ impl World {
             };
             if matches!(to_client, ToClient::Closed) {
                 line.is_open = false;
-                // Notify the server's protocol code that the connection has closed, even though the server itself
-                // closed it.
+                // The protocol code expects a disconnect event even for connections that the server closed itself.
                 self.at(ms + 1, Event::ClientSends(conn, ToServer::Gone));
             }
             if let Some(delay) = self.arrival(conn, 1, ms) {

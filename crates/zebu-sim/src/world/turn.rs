@@ -12,8 +12,8 @@ use crate::server::{Conditions, Machine, Step, Stop};
 
 /// `maxSessionTimeout` in the simulated servers.
 pub(super) const SESSION_MS_MAX: i32 = 600_000;
-/// A leader may log this many extra transactions after it reaches the zxid counter limit. It needs this slack because
-/// its own clients can still submit writes while it hands over leadership.
+/// Number of transactions by which a leader may exceed the simulated zxid counter limit. Some slack is needed because
+/// the leader's own clients can still submit writes during the leadership handover.
 const COUNTER_SLACK: u32 = 40;
 /// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
 /// exceeds this limit is in a busy loop.
@@ -110,8 +110,8 @@ impl World {
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
         self.acts += 1;
-        // `busy_until` may already be in the future, because a simulated operator's calls do not wait for the server to
-        // become idle. Never lower it, or new events would overtake those that were postponed until that time.
+        // Never move `busy_until` backwards, or new events would overtake events that were postponed until that time.
+        // The server may still be busy with earlier work, because operator actions do not wait for it to become idle.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
         for (ms, step) in steps.drain(..) {
@@ -178,8 +178,8 @@ impl World {
         }
     }
 
-    /// Carries out an action that a server's protocol code requested. `ms` is how long the code had been running when
-    /// it made the request, in virtual milliseconds.
+    /// Carries out an action that a server's protocol code requested. `ms` delays the action by the virtual time that
+    /// the server spent working before it made the request.
     fn carry_out(&mut self, side: Side, ms: u64, step: Step) -> Outcome<()> {
         let index = side.server;
         self.trace(index, || format!("{:.200}", format!("{step:?}")));
@@ -293,9 +293,9 @@ impl World {
                     self.checker.serves(sid, last, state)
                 }
             }
-            // The checker normally learns of a leader when that leader starts serving clients. A leader that has just
-            // removed itself from the ensemble never starts serving. Its followers may still serve its committed
-            // history, so register the leader here.
+            // Register the leader with the checker now, instead of waiting until it serves clients. A leader that has
+            // just removed itself from the ensemble never serves clients, but its followers may, so the checker needs
+            // to know which history it committed.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
                 self.checker.established(epoch, sid, last, state)
             }
@@ -347,8 +347,9 @@ impl World {
         })
     }
 
-    /// Reads the leader's log to get the transactions that a learner lacks. If `read.may_be_declined` is set, the
-    /// simulator pretends half of the time that there are too many to send. The learner then gets a snapshot instead.
+    /// Reads the transactions that a learner is missing from the leader's log. If the read is optional
+    /// (`may_be_declined`), the simulator declines half of the time, as if there were too many transactions. The
+    /// learner then gets a snapshot instead.
     pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
         let is_too_much = read.may_be_declined && self.random.once_in(2);
         let is_long = self.random.once_in(2);
@@ -359,7 +360,7 @@ impl World {
                 false => machine.log_part(read),
             };
             let mut part = machine.stored(part)?;
-            // Read a long stretch of the log in several chunks.
+            // Sometimes return only the first chunk, to simulate a range that is too long to read at once.
             if let Some(part) = part.as_mut().filter(|_| is_long) {
                 part.entries.truncate(PORTION);
             }
@@ -391,9 +392,11 @@ impl World {
 
     // Requests.
 
-    /// Called when a server receives a request for a session. A leader may reject the session as expired as soon as it
-    /// has decided to close it, even before it proposes the close. This method reports such a decision to the checker,
-    /// which would otherwise treat the rejection as a violation.
+    /// Notifies the checker if this server is the leader and has already decided to close `session`. Called when a
+    /// request for that session arrives.
+    ///
+    /// The leader may reply "session expired" even before it proposes `closeSession`. Without this notification, the
+    /// checker would report that reply as a violation.
     pub(super) fn note_end(&mut self, side: Side, session: SessionId) {
         let Some(process) = self.process_of(side) else { return };
         let node = process.member.node_mut();
@@ -411,7 +414,7 @@ impl World {
         self.write_as(side, &[], op, body)
     }
 
-    /// Like [`World::write_at`], but with the client identities `ids`.
+    /// Like [`World::write_at`], but the write is authenticated with the given identities.
     pub(super) fn write_as(&mut self, side: Side, ids: &[Id], op: OpCode, body: &[u8]) -> Outcome<bool> {
         const KEY: LearnerKey = LearnerKey(u64::MAX);
         let now = self.now_at(side.server);

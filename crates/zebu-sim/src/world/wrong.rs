@@ -15,9 +15,8 @@ pub(super) struct WrongLink {
     is_acked: bool,
     /// The last transaction in the learner's history.
     peer_last: Zxid,
-    /// State for `Bug::RegisteredLate`, which makes a leader briefly drop new transactions for a learner that has just
-    /// started to synchronize. Holds the simulator step (`World::acts`) in which synchronization started, and a
-    /// deadline. Transactions sent after that step and before the deadline are dropped.
+    /// The period in which `Bug::RegisteredLate` drops new transactions sent to this learner, as `(start, end)`.
+    /// `start` is the simulator step (`World::acts`) in which synchronization began, and `end` is a virtual time.
     registered: Option<(u64, u64)>,
     /// Whether `NEWLEADER` has arrived.
     is_history_over: bool,
@@ -48,7 +47,7 @@ impl World {
         };
         let epoch = link.wrong.peer_last.epoch();
         match kind {
-            // Imitate a Java leader, which sometimes orders a learner to truncate its log to the start of an epoch
+            // Imitate a Java leader, which sometimes instructs a learner to truncate its log to the start of an epoch
             // (zxid counter 0).
             Some(PacketType::Trunc) if cuts_at_epoch_starts && zxid.epoch() < epoch => {
                 let zxid = Zxid::epoch_start(epoch);
@@ -71,8 +70,8 @@ impl World {
         }
     }
 
-    /// Applies `Bug::SessionsUnasked` to a packet from a learner to its leader. The fault drops a request to revalidate
-    /// a session, and forges a reply saying that the session is valid. Returns `false` if the packet must not be sent.
+    /// Injects `Bug::SessionsUnasked`, if enabled: intercepts a learner's request to revalidate a session, and forges a
+    /// "session is valid" reply from the leader. Returns `false` if the packet must be dropped.
     pub(super) fn filter_to_leader(&mut self, side: Side, id: LearnerId, packet: &Packet) -> bool {
         if self.plan.bug != Some(Bug::SessionsUnasked) || packet.kind() != Some(PacketType::Revalidate) {
             return true;
@@ -98,9 +97,9 @@ impl World {
             LearnerMessage::Ack { zxid } if bug == Some(Bug::FirstAckIsTheHistorys) => {
                 let is_first = !std::mem::replace(&mut link.wrong.is_acked, true);
                 if is_first {
-                    // The injected bug: the leader assumes that a learner's first ack is for `NEWLEADER`. A nonzero
-                    // zxid counter shows that the ack was really for a transaction. In that case, set a flag so that
-                    // the real `NEWLEADER` ack is dropped later.
+                    // Injected fault: the leader takes a learner's first ack to be the one for `NEWLEADER`. If that ack
+                    // was really for a transaction (its zxid counter is not 0), remember to drop the real `NEWLEADER`
+                    // ack when it arrives.
                     link.wrong.is_history_over = zxid.counter() != 0;
                 }
                 return zxid.counter() != 0 || !link.wrong.is_history_over;

@@ -143,8 +143,9 @@ fn leader_on_a_nearly_full_disk_makes_way_for_a_server_with_room() {
     });
 }
 
-/// Each new leader's disk becomes nearly full for a while, so it hands leadership to another server. After a few
-/// rounds, some server has to give up leadership for the second time.
+/// A leader whose disk fills up must step down even if it has done so before, provided that the disk had free space in
+/// between. The test briefly fills five successive leaders' disks, so at least one of the three servers has to step
+/// down twice.
 #[test]
 fn leader_makes_way_again_if_its_disk_had_room_in_between() {
     with_seeds(|seed| {

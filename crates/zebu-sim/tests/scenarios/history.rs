@@ -16,7 +16,7 @@ fn ensemble_cold_starts_in_any_order() {
                 }
                 let leader = ensemble.leader()?;
                 write(&mut ensemble, leader, 3)?;
-                // This server misses the next writes, so the servers' histories have different lengths.
+                // Crash one server before the next writes, so that its history is shorter than the others'.
                 ensemble.crash(order[0], true);
                 let leader = ensemble.leader()?;
                 write(&mut ensemble, leader, 3)?;
@@ -46,8 +46,8 @@ fn writes_survive_a_leader_crash_between_acknowledgement_and_commit() {
         let before = ensemble.acknowledged();
         ensemble.write(leader)?;
         while ensemble.acknowledged() == before {
-            // Wait only until the write is acknowledged. The crash below then loses the commits that are still in
-            // flight to the followers.
+            // Advance in small steps, so that the leader crashes right after acknowledging the write, while its commit
+            // messages are still in flight.
             ensemble.run_for(1)?;
         }
         ensemble.crash(leader, true);
@@ -58,7 +58,7 @@ fn writes_survive_a_leader_crash_between_acknowledgement_and_commit() {
 
 /// Parameters for a scenario in which a leader logs transactions that no other server has.
 struct Alone {
-    /// Number of writes under the old leader that also reach the other servers.
+    /// Number of writes that the old leader replicates before it is isolated.
     common: usize,
     /// Number of writes under the new leader before the old leader rejoins.
     next: usize,
@@ -86,7 +86,7 @@ fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) 
     assert_eq!(ensemble.acknowledged(), acknowledged);
     let new = ensemble.leader_except(Some(old))?;
     write(&mut ensemble, new, alone.next)?;
-    // The old leader steps down and starts an election that no other server joins.
+    // Wait for the isolated leader to step down and start looking for a new leader.
     ensemble.run_for(4000)?;
     if alone.takes_snapshot {
         ensemble.snapshot(old)?;
@@ -128,8 +128,8 @@ fn transactions_that_only_the_leader_logged_are_removed_from_its_snapshot() {
     );
 }
 
-/// A Java leader may order a learner to truncate its log to the start of an epoch, although no transaction has that
-/// zxid.
+/// A learner must handle a request to truncate its log to the start of an epoch, even though no transaction has that
+/// zxid. Java leaders send such requests.
 #[test]
 fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
     let alone = Alone {
@@ -144,10 +144,11 @@ fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
     );
 }
 
-/// A leader logs the first transaction of its epoch, but no other server receives it. The leader then restarts as a
-/// Java server, and must discard that transaction even though its log has no earlier one to truncate back to. The test
-/// covers two reasons for such a log: nothing was committed before, or the committed transactions are only in a
-/// snapshot.
+/// A Java server must discard an uncommitted transaction even if it is the first record in the log.
+///
+/// A leader logs a transaction that no other server receives, and then restarts as a Java server. Its log has no
+/// earlier record to truncate back to, either because nothing was committed before, or because the earlier transactions
+/// exist only in a snapshot. The test covers both cases.
 #[test]
 fn a_java_server_never_keeps_transactions_that_only_it_logged() {
     for has_snapshot in [false, true] {
@@ -191,8 +192,8 @@ fn a_java_server_never_keeps_transactions_that_only_it_logged() {
     }
 }
 
-/// A learner's connection breaks during a synchronization. Each run breaks it after a different packet. Then another
-/// server becomes leader.
+/// A learner loses its connection during synchronization, and then the leader changes. Each run breaks the connection
+/// after a different packet.
 #[test]
 fn synchronization_survives_a_disconnect_at_each_packet() {
     for packets in 0..30 {
@@ -253,8 +254,8 @@ fn a_wiped_voter_does_not_vote() {
         ensemble.crash(other, false);
         write(&mut ensemble, leader, 5)?;
         ensemble.run_for(100)?;
-        // One running server has missed some writes and the other has a wiped disk, so together they must not form a
-        // quorum.
+        // Leave only two servers running: one that has missed some writes, and one with a wiped disk. Neither has the
+        // latest writes, so they must not form a quorum.
         ensemble.crash(leader, false);
         ensemble.wipe(one);
         ensemble.start(one)?;
@@ -280,8 +281,8 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
             assert_eq!(ensemble.leader()?, leader);
             write(&mut ensemble, leader, 5)?;
             ensemble.run_for(100)?;
-            // The goal is to wipe the leader's disk after `newcomer` has chosen it as leader, but before `newcomer` has
-            // connected to it. The loop tries many delays to hit that window.
+            // Try to wipe the leader after `newcomer` has chosen to follow it, but before `newcomer` connects. The
+            // enclosing loop varies the delay to hit this window.
             ensemble.start(newcomer)?;
             ensemble.run_for(ms)?;
             ensemble.wipe(leader);
@@ -294,10 +295,12 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
     holds(plan(3), scenario, &[]);
 }
 
-/// A server whose disk was wiped must not count toward the quorum that accepts a new epoch. In this scenario, a server
-/// accepts a high epoch from a candidate, and the candidate crashes before it can lead. The server's disk is then
-/// wiped, so it forgets the epoch. If this server counted, the next leader could start a lower epoch, and later lose an
-/// election to the crashed candidate.
+/// A wiped server must not count toward the quorum that accepts a new epoch, because it has forgotten which epochs it
+/// accepted before.
+///
+/// Here, a server is wiped after accepting a high epoch from a would-be leader that has since crashed. If the wiped
+/// server counted, the next leader could start a lower epoch. The crashed server could then return and win an election
+/// with its higher epoch, despite lacking the latest writes.
 #[test]
 fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -305,8 +308,8 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             let (witness, wiped, follower, leader, candidate) = (0, 1, 2, 3, 4);
             let mut ensemble = Ensemble::serving(seed, plan)?;
             (0..5).for_each(|index| ensemble.crash(index, false));
-            // The server `candidate` wins two elections in a row, and raises the epoch each time. Both times, it
-            // crashes before its followers have synchronized with it.
+            // Drive the accepted epoch up: let `candidate` win two elections, and crash it each time before its
+            // followers have synchronized.
             ensemble.start(witness)?;
             ensemble.start(wiped)?;
             for ms in [ms / 2, ms] {
@@ -320,9 +323,8 @@ fn a_wiped_voter_does_not_help_a_leader_begin_a_lower_epoch() {
             [follower, leader]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
-            // Keep the next leader from learning of the crashed candidate's high epoch. Only one running server,
-            // `witness`, still remembers that epoch. Let it vote in the election, and then block its messages to the
-            // winner.
+            // Hide the crashed candidate's high epoch from the next leader. `witness` is the only running server that
+            // remembers this epoch, so block its messages to the leader as soon as the election is over.
             until_elected(&mut ensemble, leader)?;
             ensemble.block(witness, leader);
             ensemble.start(wiped)?;
@@ -350,9 +352,11 @@ fn until_elected(ensemble: &mut Ensemble, index: usize) -> Result<(), Violation>
     Ok(())
 }
 
-/// A server whose disk was wiped must not vote until it has received all the data again. In this scenario, a new leader
-/// discards the old leader's uncommitted proposals. One follower then has its disk wiped, and crashes while fetching
-/// the data. If that follower voted, it could help the old leader commit the discarded proposals.
+/// A wiped server must not vote until it has fully resynchronized.
+///
+/// Here, a new leader discards the old leader's uncommitted proposals. A follower is then wiped, and crashes while
+/// resynchronizing. If that follower could vote, it might re-elect the old leader, which would then commit the
+/// discarded proposals.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
     let scenario = |seed: u64, plan: Plan| {
@@ -371,9 +375,9 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.unblock();
             (0..3).try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);
-            // Let the new leader win the election with the old leader's vote, then block its messages to the old
-            // leader. The delay varies with the seed, so that in some runs the old leader has accepted the new epoch
-            // but has not received the new history.
+            // Let `new` win the election with the vote of `old`, and block its messages to `old` shortly afterwards.
+            // The delay varies with the seed, so that in some runs `old` is cut off after accepting the new epoch but
+            // before receiving the new history.
             until_elected(&mut ensemble, new)?;
             ensemble.run_for(20 + seed % 10 * 5)?;
             ensemble.block(new, old);

@@ -21,13 +21,13 @@ enum Failing {
     Leader,
     Joiner,
     Majority,
-    /// A server loses power while it saves the new configuration. Saving takes several steps, and this many of them
-    /// succeed before the power fails.
+    /// A server loses power while saving the new configuration. The value is the number of steps that it completes
+    /// first.
     Keeper(u64),
 }
 
-/// Requests a membership change, and injects the failure that `failing` describes `ms` milliseconds later. The
-/// exception is `Failing::Keeper`, a power failure that occurs while a server is saving the new configuration.
+/// Requests a membership change, waits `ms` milliseconds, and then injects the given failure. `Failing::Keeper` does
+/// not depend on the delay: it cuts the power while a server is saving the new configuration.
 fn change(seed: u64, parts: &[Part], failing: Failing, ms: u64) -> Result<(), Violation> {
     let mut ensemble = Ensemble::serving(seed, changing())?;
     ensemble.run_for(1500)?;
@@ -125,9 +125,10 @@ fn ensemble_converges_after_a_change_reaches_only_a_minority() {
     }
 }
 
-/// A leader has logged a membership change that no other server has. It then receives the next leader's tree and
-/// crashes while saving it, at a different step in each run. As long as the change is still in its log, the server must
-/// remember the changed configuration.
+/// A server must remember a proposed membership change for as long as the change is in its log.
+///
+/// An isolated leader logs a change that no other server receives. When it rejoins, it crashes while saving the new
+/// leader's tree. Each run crashes at a different disk operation.
 #[test]
 fn a_change_is_remembered_until_a_tree_has_replaced_its_transaction() {
     let scenario = |seed: u64, plan: Plan| {
@@ -180,8 +181,8 @@ fn ensemble_recovers_when_the_leader_leaves_and_its_successor_is_dead() {
     }
 }
 
-/// An operator writes a joining server's initial configuration, which may be incomplete. That configuration has no
-/// version number, so the ensemble's committed configuration replaces it.
+/// A server must be able to join even if the operator gave it a wrong or incomplete member list. The operator's list
+/// has no version number, so the ensemble's committed configuration overrides it.
 #[test]
 fn servers_join_despite_wrong_or_incomplete_member_lists() {
     for lists in [
@@ -236,9 +237,11 @@ fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     });
 }
 
-/// A joining server with an empty disk (server 0) gets an outdated configuration from an observer (server 3). That
-/// configuration lists the joining server as the only voter, so neither server knows a current voter's address. Both
-/// must fetch the current configuration from other observers. In Java ZooKeeper, neither would find the ensemble again.
+/// Servers must find the ensemble even if their configuration lists none of the current voters.
+///
+/// A wiped server rejoins, and gets a stale configuration from an observer that has been offline. The only voter in
+/// that configuration is the wiped server itself. Both servers therefore have to fetch the current configuration from
+/// another observer. In Java ZooKeeper, neither would ever find the ensemble.
 #[test]
 fn a_joiner_that_receives_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {

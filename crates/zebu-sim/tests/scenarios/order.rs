@@ -4,7 +4,7 @@ use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan};
 
 use crate::{holds, plan, write};
 
-/// While the leader's disk is stalled, the other servers form a quorum and make the leader's proposals durable.
+/// Writes must still be committed while the leader's disk is stalled, because the followers alone form a quorum.
 #[test]
 fn a_leader_with_a_stalled_disk_holds_up_nobody() {
     let scenario = |seed: u64, plan: Plan| {

@@ -27,7 +27,7 @@ fn a_session_expires_while_leaders_change() {
                 ensemble.has_node(next, "/mine") || crash_ms >= 2000,
                 "it lives on under the next leader"
             );
-            // The new leader resets the session to its full timeout, rounded up to whole ticks.
+            // Wait for the session to expire. The new leader restarts the timeout, rounded up to whole ticks.
             ensemble.run_for(4000)?;
             let leader = ensemble.leader()?;
             assert!(!ensemble.has_node(leader, "/mine"));
@@ -139,8 +139,8 @@ fn a_session_ends_with_creates_in_flight() {
     }
 }
 
-/// A client closes its session and reconnects to the leader. The leader may refuse the session as soon as it decides to
-/// close it, even before proposing the closing transaction.
+/// A client closes its session, and then tries to resume it on the leader. The leader is allowed to reject the attempt
+/// even if it has not proposed the `closeSession` transaction yet.
 #[test]
 fn a_client_reconnects_while_its_session_is_being_closed() {
     with_seeds(|seed| {
@@ -152,9 +152,9 @@ fn a_client_reconnects_while_its_session_is_being_closed() {
             let client = ensemble.client((leader + 1) % 3, 30_000);
             ensemble.until_connected(client)?;
             let session = ensemble.session(client);
-            // Pause the leader so that three requests reach it in one batch: `client` closes its session, `client`
-            // reconnects, and `reader` reads a node. The leader then refuses the reconnection and answers the read in
-            // the same step.
+            // Pause the leader so that it handles three requests in one batch: a `closeSession`, an attempt to resume
+            // the same session, and another client's read. The leader then rejects the session and serves the read in a
+            // single step.
             ensemble.pause(leader, 40);
             ensemble.ask(client, &[Op::Close]);
             ensemble.run_for(15)?;
@@ -169,7 +169,7 @@ fn a_client_reconnects_while_its_session_is_being_closed() {
     });
 }
 
-/// The leader stops while a local session is becoming global.
+/// The leader fails while a local session is being upgraded to a global session.
 #[test]
 fn a_local_session_becomes_global() {
     for crash_ms in 0..24 {
@@ -256,9 +256,11 @@ fn sequential_creates_stay_consistent_around_failed_multis() {
     }
 }
 
-/// Two clients resume their sessions on the same follower. The first still has writes in flight, so the leader cannot
-/// confirm its session right away. The leader must delay confirming the second session too, because Java followers that
-/// serve observers expect confirmations in request order. The simulator checks this order.
+/// The leader must confirm resumed sessions in request order, because Java followers that serve observers rely on that
+/// order.
+///
+/// Four clients resume their sessions on the same follower. Two of them still have writes in flight, which delays their
+/// confirmations. The simulator checks that later confirmations do not overtake the delayed ones.
 #[test]
 fn sessions_are_confirmed_in_the_order_in_which_they_were_asked_for() {
     with_seeds(|seed| {

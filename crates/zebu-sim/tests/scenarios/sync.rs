@@ -70,7 +70,7 @@ fn a_diff_never_spans_a_gap_in_the_log() {
         let first = ensemble.leader()?;
         write(&mut ensemble, first, 3)?;
         ensemble.run_for(100)?;
-        // Server `last` has the highest id, so it wins an election unless another server has a longer history.
+        // `last` will be the final leader: it has the highest id, which breaks ties between equal histories.
         let (last, behind) = (4, if first == 0 { 1 } else { 0 });
         ensemble.crash(last, false);
         ensemble.crash(behind, false);
@@ -79,8 +79,8 @@ fn a_diff_never_spans_a_gap_in_the_log() {
         ensemble.run_for(100)?;
         ensemble.start(last)?;
         ensemble.run_for(1500)?;
-        // Replace the leader, so that the first transaction after the gap in the log starts a new epoch. The gap then
-        // cannot be detected from the zxids.
+        // Force a new epoch right after the gap in the log. Zxids always jump between epochs, so they do not reveal the
+        // gap.
         ensemble.crash(leader, false);
         let leader = ensemble.leader_except(Some(leader))?;
         write(&mut ensemble, leader, 12)?;

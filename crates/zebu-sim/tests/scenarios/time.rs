@@ -27,9 +27,10 @@ fn a_leader_that_is_cut_off_answers_no_sync() {
     holds(plan(3), scenario, &[Bug::SyncUnconfirmed]);
 }
 
-/// Leader A is isolated and does not know that B has replaced it. B then fails. The third server, C, receives a
-/// duplicate of an old election message from B, which still names A as leader. C therefore tries to follow A again,
-/// although it has already accepted B's later epoch and has transactions from that epoch.
+/// A stale election message must not make a server go back to the leader of an older epoch.
+///
+/// Leader A is isolated, and B replaces it without A noticing. Server C accepts B's epoch and transactions. After B
+/// fails, C receives a duplicate of an old message that names A as leader, and so tries to follow A again.
 #[test]
 fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
     let scenario = |seed: u64, plan: Plan| {
@@ -51,7 +52,7 @@ fn a_voter_is_led_back_to_a_leader_of_an_older_epoch() {
         assert_eq!(ensemble.acknowledged(), 5);
         ensemble.crash(new, false);
         ensemble.unblock();
-        // By now, the third server has noticed that its leader has failed, and has started an election.
+        // Give the remaining follower time to notice that the new leader has failed, and to start an election.
         ensemble.run_for(15)?;
         ensemble.deliver_doubled();
         for _ in 0..10 {
@@ -77,7 +78,7 @@ fn ensemble_survives_a_one_way_link_failure() {
                 ensemble.block(follower, leader);
             }
             ensemble.run_for(8000)?;
-            // The other servers have either kept their leader or elected a new one.
+            // Look up the leader again, because the partition may have caused an election.
             let leader = ensemble.leader()?;
             let before = ensemble.acknowledged();
             write(&mut ensemble, leader, 3)?;
@@ -124,9 +125,8 @@ fn group_quorums_work_with_a_zero_weight_server() {
             assert_ne!(leader, 2);
             write(&mut ensemble, leader, 2)?;
             ensemble.crash(leader, true);
-            // A quorum needs a majority of the weight in two of the three groups, so it survives any single crash. For
-            // example, if a server with weight 1 in the first group crashes, that group has no majority, but the other
-            // two groups do.
+            // The remaining servers must still be able to elect a leader. A quorum needs a weighted majority in two of
+            // the three groups, and a single crash affects only one group.
             let next = ensemble.leader_except(Some(leader))?;
             write(&mut ensemble, next, 1)?;
             ensemble.start(leader)?;
@@ -162,8 +162,8 @@ fn a_leader_that_shuts_down_is_replaced_immediately() {
         let leader = ensemble.leader()?;
         ensemble.write(leader)?;
         ensemble.end(leader)?;
-        // Long enough for a write, an election, and the synchronization of a learner that is already up to date. Each
-        // step takes 1 to 15 ms.
+        // Allow time for a write, an election, and the synchronization of an up-to-date learner. Each message or disk
+        // operation takes 1 to 15 ms.
         ensemble.run_for(400)?;
         assert_eq!(ensemble.acknowledged(), 1, "nothing is left in doubt");
         let epochs = ensemble.report().epochs;
@@ -242,8 +242,8 @@ fn ensemble_tolerates_a_follower_that_is_slow_to_adopt_the_history() {
             ensemble.crash(slow, false);
             write(&mut ensemble, leader, 20)?;
             ensemble.start(slow)?;
-            // The seed decides which phase of rejoining the pause interrupts: finding the leader, accepting its epoch,
-            // or synchronizing.
+            // Vary the delay with the seed, so that the pause hits the follower in different phases: finding the
+            // leader, accepting the epoch, or synchronizing.
             ensemble.run_for(5 * seed)?;
             ensemble.pause(slow, pause_ms);
             for _ in 0..30 {

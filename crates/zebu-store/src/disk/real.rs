@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    /// `/proc/self/fd` is a directory on a file system that does not support syncing.
+    /// The test uses `/proc/self/fd` because procfs does not support syncing directories.
     #[test]
     #[cfg(target_os = "linux")]
     fn syncing_a_directory_succeeds_where_the_file_system_has_no_sync() {

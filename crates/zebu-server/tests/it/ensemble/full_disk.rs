@@ -16,7 +16,7 @@ fn with_full_disks(full: &'static [i64]) -> Members {
 
 #[test]
 fn leader_with_a_full_disk_makes_way_for_another_server() {
-    // If all servers have the same transactions, the one with the highest id becomes the leader.
+    // Fill server 3's disk. That server has the highest id, so it would normally become leader.
     let members = with_full_disks(&[3]);
     members.until_mode(3, "follower");
     let mut client = members.client(3, 30_000);

@@ -41,7 +41,7 @@ fn each_member_measures_the_stages_that_its_transactions_pass() {
             } else {
                 WRITES
             };
-            // A server publishes its latest measurements only when it handles its next event, such as a ping.
+            // Poll, because a server publishes new measurements only when it handles its next event, such as a ping.
             until(&format!("{number} has measured {key}"), || {
                 let count = members.value(number, &format!("cnt_{key}"));
                 count.is_some_and(|count| count.parse::<u64>().unwrap() >= wanted)

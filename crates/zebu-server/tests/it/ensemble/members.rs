@@ -21,7 +21,7 @@ pub(crate) struct Members {
     members: Vec<Member>,
     membership: QuorumConfig,
     configure: Configure,
-    /// Number of members in the initial dynamic configuration, of which each server stores its own copy. `None` if the
+    /// Initial number of members if the ensemble uses dynamic configuration files, one per server. `None` if the
     /// configuration is static.
     first: Option<usize>,
 }

@@ -82,7 +82,7 @@ fn an_observer_learns_from_a_follower() {
     for (index, other) in others.iter_mut().enumerate() {
         assert_eq!(other.call(op::SYNC, &path("/")).err, code::OK);
         assert_eq!(exists(other, "/by-observer"), code::OK);
-        // The follower must distinguish its own clients' syncs from those of the observer's clients.
+        // The follower handles syncs both for its own clients and for the observer's, and must not mix them up.
         let node = format!("/n{index}");
         other.create(&node, b"", 0);
         assert_eq!(client.call(op::SYNC, &path("/")).err, code::OK);
@@ -139,9 +139,9 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
     client.create("/mine", b"", EPHEMERAL);
     let mut silent = members.client(OBSERVER, SHORT_MS);
     silent.create("/silent", b"", EPHEMERAL);
-    // The observer has two clients: one keeps sending pings, and the other stays silent. Only the silent client's
-    // session may expire. The leader decides on expiry, so the follower that serves the observer must report the active
-    // session to the leader.
+    // The observer has two clients: one keeps pinging, and the other stays silent. Only the silent client's session
+    // should expire. Since the leader decides when sessions expire, this tests that the follower relays the observer's
+    // session activity to the leader.
     let mut witness = members.client(leader, LONG_MS);
     until("the other session expires", || {
         client.call(op::PING, b"");
@@ -186,7 +186,7 @@ fn an_observer_switches_to_another_follower_or_else_to_the_leader() {
         .unwrap();
     until_it_learns_from(&members, third);
     until_shown(&mut members.client(OBSERVER, LONG_MS), "/second");
-    // The restarted members do not open a port for observers.
+    // Restart members with their observer port disabled.
     members.stop(third);
     members.stop(leader);
     members.configure(move |config| {

@@ -40,7 +40,7 @@ fn a_follower_takes_over_when_its_oracle_permits_it() {
     members.run(old);
     members.until_mode(old, "follower");
     assert_eq!(exists(&mut members.client(old, 30_000), "/alone"), code::OK);
-    // The two servers together form a quorum, whatever the oracle says.
+    // Withdraw the oracle's permission. Writes must still succeed, because the two servers together form a quorum.
     permit(&oracles, new, "0\n");
     client.create("/by-both-again", b"", 0);
 }

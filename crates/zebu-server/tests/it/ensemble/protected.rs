@@ -208,8 +208,8 @@ fn jaas(dir: &Path, password: &str) -> PathBuf {
     path
 }
 
-/// Returns a function that configures a member to use SASL with other members. `by_learners` makes authentication
-/// mandatory on the connections that the member opens, and `by_servers` makes it mandatory on those that it accepts.
+/// Returns a function that enables SASL between members. The two flags make authentication mandatory for outgoing
+/// connections (`by_learners`) and for incoming connections (`by_servers`).
 fn authenticate(file: PathBuf, by_learners: bool, by_servers: bool) -> impl Fn(&mut Config) {
     move |config| {
         config.sasl.jaas_file = Some(file.clone());

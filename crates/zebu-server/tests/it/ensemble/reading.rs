@@ -56,7 +56,7 @@ fn read_only_clients_are_served_without_a_quorum() {
         assert_eq!(refused.body, EMPTY_BODY);
     }
     assert_eq!(exists(&mut client, "/new"), code::NO_NODE);
-    // This session exists only on this server. The client can still resume it on a new connection to the same server.
+    // The read-only session is local to this server, but the client must be able to resume it here on a new connection.
     let mut back = Client::shake_hands(
         address,
         &Handshake {

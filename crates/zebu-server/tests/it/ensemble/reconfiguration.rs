@@ -42,7 +42,7 @@ fn config_of(client: &mut Client) -> String {
     text(&client.call(op::GET_DATA, &support::path("/zookeeper/config")))
 }
 
-/// Stops the writing client when dropped, so that the test ends even if it fails.
+/// Stops the writer when dropped, so that a failing test does not hang.
 struct End<'a>(&'a AtomicBool);
 
 impl Drop for End<'_> {

@@ -75,7 +75,7 @@ fn a_session_and_its_ephemeral_nodes_survive_the_leader() {
     assert_eq!(moved.session, of_follower.session);
     moved.create("/after", b"", EPHEMERAL);
     assert_eq!(exists(&mut moved, "/of-follower"), code::OK);
-    // The ephemeral nodes belong to the resumed session, so they disappear when it is closed.
+    // Closing the resumed session must delete its ephemeral nodes, including the one created before it moved.
     assert_eq!(moved.call(op::CLOSE_SESSION, b"").err, code::OK);
     back.create("/last", b"", EPHEMERAL);
     assert_eq!(exists(&mut back, "/of-follower"), code::NO_NODE);
@@ -145,7 +145,7 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     // The client's previous connection. It stays open until the next one is established.
     let mut before = None;
     for at in 0..MOVES {
-        // The client sometimes reconnects to the same member.
+        // Alternate between members 1 and 2.
         let number = 1 + at * at % 4;
         let Some(mut client) = Client::shake_hands(members.address(number), &resume_handshake(session)) else {
             continue;
@@ -219,8 +219,8 @@ fn every_member_refuses_wrong_passwords_and_unknown_sessions() {
     }
 }
 
-/// Regression test (found by chaos testing): a client sent a write and a read together. The write was refused because
-/// the session had moved to another server, but the read was answered.
+/// Regression test for a bug found by chaos testing. A client pipelined a write and a read after its session had moved
+/// to another server. The old server correctly rejected the write, but still served the read.
 #[test]
 fn requests_after_a_refused_write_of_a_moved_session_are_not_answered() {
     let members = Members::start(3, |_| {});
@@ -263,8 +263,8 @@ fn a_stopping_leader_reports_committed_writes_to_its_followers() {
     check_last_reports(|_| {});
 }
 
-/// A stopping leader must deliver its final commit messages even if the connections use TLS. In that case, the node
-/// thread cannot send the messages itself and relies on another thread.
+/// A leader that is shutting down must deliver its last commits over TLS too. TLS needs its own test because the node
+/// thread cannot write to a TLS connection itself, and has to hand the messages to another thread.
 #[test]
 fn a_stopping_leader_reports_committed_writes_to_its_followers_by_tls() {
     check_last_reports(encrypt(&Authority::new().issue("127.0.0.1")));

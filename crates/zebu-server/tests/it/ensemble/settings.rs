@@ -123,7 +123,8 @@ fn the_number_of_transactions_in_memory_is_configurable() {
 
 #[test]
 fn the_timeout_of_silent_connections_to_the_election_port_is_configurable() {
-    // Without `initial_message_timeout_ms`, the server would wait for `syncLimit`, and the test would time out.
+    // Make `syncLimit` so long that only `initial_message_timeout_ms` can close the connection before the test times
+    // out.
     let members = Members::start(3, |config| {
         config.ensemble.connections.initial_message_timeout_ms = NonZeroU32::new(20);
         config.ensemble.sync_limit_ticks = NonZeroU32::new(100_000);
@@ -141,7 +142,8 @@ fn opening_a_busy_election_port_is_retried() {
     assert!(members.try_to_run(1).is_err(), "the port is tried only once");
     members.configure(|config| config.ensemble.connections.election_port_bind_retry = None);
     members.run(2);
-    // Depending on timing, the server either finds the port free on its first attempt or has to retry.
+    // Release the port while the server is starting. Startup must succeed whether the first attempt to bind works or
+    // the server has to retry.
     let freeing = std::thread::spawn(move || drop(taken));
     members.run(1);
     freeing.join().unwrap();

@@ -118,7 +118,8 @@ pub(crate) fn read_all(socket: &mut TcpStream) -> String {
     answer
 }
 
-/// Polls `holds` until it returns `true`. Panics after `PATIENCE`, with `what` in the message.
+/// Polls a condition until it is true. Panics if the `PATIENCE` timeout expires first. `what` describes the condition
+/// in the panic message.
 pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
