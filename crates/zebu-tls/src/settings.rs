@@ -19,7 +19,7 @@ pub struct TlsSettings {
     pub client_auth: ClientAuth,
     /// How to treat a peer whose certificate does not match its host name.
     pub host_names: HostNames,
-    /// Whether to refuse certificates that appear on their CA's revocation list (`crl`).
+    /// Whether to reject certificates that appear on their CA's revocation list (`crl`).
     pub crl: bool,
     /// File containing the revocation lists of all authorities (`crl.location`, specific to zebu). If unset, lists are
     /// downloaded from the distribution points named in certificates.
@@ -78,7 +78,7 @@ pub enum ClientAuth {
     None,
     /// The server requests a certificate, and checks it if the client sends one.
     Want,
-    /// The server refuses connections without a valid certificate.
+    /// The server rejects clients that do not present a valid certificate.
     Need,
 }
 

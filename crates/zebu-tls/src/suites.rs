@@ -9,9 +9,9 @@ use crate::{TlsError, TlsSettings, Versions};
 
 /// All of the TLS library's cipher suites, modified so that they do not limit the number of TLS records per connection.
 ///
-/// The library closes a TLS 1.2 connection with AES-GCM after 2^24 records, because TLS 1.2 cannot change the keys of a
-/// connection. Java and OpenSSL have no such limit, and a busy connection between servers would reach it within an
-/// hour.
+/// By default, the library allows 2^24 records per AES-GCM key. TLS 1.2 cannot switch keys, so the library then closes
+/// the connection. A busy connection between servers would reach this limit within an hour. Java and OpenSSL have no
+/// such limit.
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
     let without_limit = |suite: &SupportedCipherSuite| match *suite {
         SupportedCipherSuite::Tls12(suite) => {

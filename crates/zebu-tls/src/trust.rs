@@ -111,8 +111,8 @@ impl Trust {
         let Err(cause) = self.check_chain(certificate, intermediates, role, now, lists) else {
             return Ok(());
         };
-        // The TLS library rejects some certificates that Java accepts, such as X.509 version 1 certificates, so check
-        // the rejected certificate again with our own code.
+        // The TLS library rejects some certificates that Java accepts, such as X.509 version 1 certificates, so fall
+        // back to a more lenient check.
         use webpki::Error::{
             CaUsedAsEndEntity, NameConstraintViolation, RequiredEkuNotFoundContext, UnsupportedCertVersion,
             UnsupportedCriticalExtension,
@@ -125,13 +125,13 @@ impl Trust {
         match (unusual, self.revocation.is_some() || self.responders.is_some()) {
             (Ok(()), false) => Ok(()),
             (Ok(()), true) if !is_about_revocation(&cause) => Err(refused(Untrusted::Unchecked)),
-            // Report the flaw that our own check found. The TLS library's error is misleading here: the library gives
-            // up as soon as it sees that the peer's certificate is a CA certificate or uses X.509 version 1.
+            // The TLS library failed only because the certificate has the CA flag or uses X.509 version 1, both of
+            // which zebu allows. Report the real problem, which the fallback check found.
             (Err(flaw), _) if matches!(cause, CaUsedAsEndEntity | UnsupportedCertVersion) => {
                 Err(refused(Untrusted::Unusual(flaw)))
             }
-            // Report the unknown issuer, because that is the problem the operator must fix. The TLS library
-            // misleadingly blames an intermediate CA's extended key usage, which both Java and our own check ignore.
+            // The TLS library failed on an intermediate CA's extended key usage, which both zebu and Java ignore.
+            // Report the problem that the operator actually has to fix: the issuer is unknown.
             (Err(Flaw::UnknownIssuer), _) if matches!(cause, RequiredEkuNotFoundContext(_)) => {
                 Err(refused(Untrusted::Unusual(Flaw::UnknownIssuer)))
             }
@@ -139,12 +139,13 @@ impl Trust {
         }
     }
 
-    /// Asks OCSP responders whether a peer's certificates were revoked. Called after a handshake, which has already
-    /// checked everything else. Does nothing if the settings do not require OCSP. Takes a few seconds if a responder
-    /// does not reply.
+    /// Asks OCSP responders whether a peer's certificates were revoked. Does nothing if OCSP is disabled.
+    ///
+    /// Call this after the handshake, which performs all other certificate checks. It can take a few seconds if a
+    /// responder does not reply.
     ///
     /// # Errors
-    /// If a certificate was revoked, or neither a responder nor a revocation list confirms that it was not.
+    /// If a certificate was revoked, or if its status cannot be determined from a responder or a revocation list.
     pub(crate) async fn confirm(&self, certificates: &[CertificateDer<'_>], role: Role) -> io::Result<()> {
         let (Some(responders), Some((certificate, intermediates))) = (&self.responders, certificates.split_first())
         else {
@@ -171,8 +172,8 @@ impl Trust {
                 Err(cause) => Untrusted::Chain(cause).to_string(),
             },
         };
-        // This failure may be temporary, for example if the responder is down. Use `Other`, because `InvalidData` would
-        // mark the certificate itself as bad.
+        // Use `ErrorKind::Other`, because the failure may be temporary: the responder may just be down. `InvalidData`
+        // would tell the caller that the certificate itself is bad.
         Err(fail(io::ErrorKind::Other, Untrusted::Undecided { reason, lists }))
     }
 
@@ -213,8 +214,8 @@ impl Trust {
         let Some(revocation) = revocation else {
             return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
         };
-        // Revocation lists may be signed with RSA and SHA-1, but certificates may not. The TLS library takes one set of
-        // algorithms for both. So allow SHA-1 here, and let `check_algorithms` refuse SHA-1 certificates.
+        // RSA with SHA-1 is allowed for revocation lists but not for certificates. Because the TLS library uses one set
+        // of algorithms for both, include SHA-1 here and let `check_algorithms` reject certificates signed with it.
         let (algorithms, revocation) = (&self.algorithms_of_lists, Some(revocation));
         certificate.verify_for_usage(
             algorithms,
@@ -263,8 +264,8 @@ impl Trust {
             lists.retain(|list| !is_unsuitable(&check(&[*list], UnknownStatusPolicy::Allow)));
             checked = check(&lists, UnknownStatusPolicy::Deny);
         }
-        // The CA may have moved its revocation list to a new URL that appears only in newer certificates, so remember
-        // the URLs in this peer's certificates.
+        // If the revocation list is missing or has expired, start downloading from the URLs in the peer's certificates.
+        // The CA may have moved its list to a URL that only newer certificates contain.
         if let Err(webpki::Error::UnknownRevocationStatus | webpki::Error::CrlExpired { .. }) = checked {
             let path = verify(None)?;
             if let Revocation::Points(points) = revocation {
@@ -310,7 +311,7 @@ impl Trust {
     }
 }
 
-/// Refuses a chain that contains a SHA-1-signed certificate.
+/// Rejects a chain if any of its certificates is signed with SHA-1.
 fn check_algorithms(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
     match chain(path).iter().any(is_signed_with_sha_1) {
         true => Err(webpki::Error::UnsupportedSignatureAlgorithmContext(
@@ -412,15 +413,14 @@ impl ServerCertVerifier for Verifier {
     signatures!();
 }
 
-/// Why a certificate was rejected, worded for the log.
+/// Why a certificate was rejected. `Display` produces the log message.
 ///
-/// Messages contain no dates: repeated refusals are detected by comparing messages, so the text must be the same every
-/// time.
+/// Messages must not contain dates, because the logging code detects repeated rejections by comparing their text.
 #[derive(Debug)]
 enum Untrusted {
     Chain(webpki::Error),
-    /// Both the TLS library and our more lenient check in `plain_form` rejected the certificate. Holds the reason that
-    /// the lenient check gave.
+    /// The certificate failed both the TLS library's check and the more lenient fallback check in the `plain_form`
+    /// module. Holds the error from the fallback check.
     Unusual(Flaw),
     /// The client's certificate does not allow its key to be used for signatures.
     KeyUsage,
@@ -484,7 +484,7 @@ impl fmt::Display for Untrusted {
             Self::Chain(UnknownRevocationStatus) => {
                 "there is no revocation list of the certificate's authority, or none yet (crl)"
             }
-            // Limit the length, because the peer can put a lot of text into a certificate.
+            // Truncate the error message, because it can quote arbitrarily long text from the peer's certificate.
             Self::Chain(other) => return write!(f, "the certificate is not accepted: {:.200}", other.to_string()),
         })
     }
@@ -492,8 +492,8 @@ impl fmt::Display for Untrusted {
 
 impl std::error::Error for Untrusted {}
 
-/// Refuses a certificate with the alert `certificate_unknown`, as Java does for every certificate that it does not
-/// accept.
+/// Returns an error that rejects a certificate with the TLS alert `certificate_unknown`. Java sends this alert for
+/// every rejected certificate, whatever the cause.
 fn refused(cause: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(cause))))
 }

@@ -22,7 +22,7 @@ pub struct Validity {
 /// A certificate's status at a given time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lifetime {
-    /// The validity period has not begun. Peers refuse the certificate.
+    /// The certificate is not valid yet, so peers will reject it.
     NotYetValid,
     /// The certificate is valid for at least another 30 days.
     Valid,
@@ -31,7 +31,7 @@ pub enum Lifetime {
         /// Number of full days left.
         days: u64,
     },
-    /// The certificate has expired. Peers refuse it.
+    /// The certificate has expired, so peers will reject it.
     Expired,
 }
 
@@ -83,7 +83,8 @@ impl From<&x509_parser::certificate::Validity> for Validity {
     }
 }
 
-/// Converts a date in a certificate. Its year is between 0 and 9999, so [`SystemTime`] can represent it.
+/// Converts a certificate timestamp to a [`SystemTime`]. This cannot overflow, because X.509 allows only the years 0 to
+/// 9999.
 fn moment(time: ASN1Time) -> SystemTime {
     let seconds = Duration::from_secs(time.timestamp().unsigned_abs());
     if time.timestamp() < 0 {

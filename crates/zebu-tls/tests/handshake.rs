@@ -162,8 +162,8 @@ async fn certificate_in_the_trust_store_needs_no_authority() {
     assert!(accepted.unwrap().1.is_some());
 }
 
-/// Performs a handshake between a client with this key store and a server that trusts `trusted`. Returns the server's
-/// result.
+/// Performs a TLS handshake in which the client uses `key_store` and the server uses the trust store at `trusted`.
+/// Returns the server's result.
 async fn accepted(pair: &Pair, key_store: PathBuf, trusted: PathBuf, versions: Versions) -> Accepted {
     let mut server = pair.server.clone();
     server.trust_store = store(trusted);
@@ -177,8 +177,8 @@ async fn accepted(pair: &Pair, key_store: PathBuf, trusted: PathBuf, versions: V
     handshake(&server, &client, "zoo1").await.0
 }
 
-/// The test file contains a private key, its X.509 version 1 certificate, and the certificate of the authority that
-/// issued it.
+/// X.509 version 1 certificates must be accepted. `version-1.pem` contains such a certificate, its private key, and the
+/// issuing CA's certificate.
 #[tokio::test]
 async fn certificate_without_extensions_is_accepted() {
     let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/version-1.pem");
@@ -209,8 +209,8 @@ async fn client_may_have_the_certificate_of_an_authority() {
     assert!(accepted(&pair, marked, trusted, versions).await.is_ok());
 }
 
-/// Each client certificate is marked as a CA certificate, like those that `openssl req -x509` creates. On its own, the
-/// TLS library refuses such certificates, even if their issuer is trusted.
+/// The client certificates in this test have the CA flag set, like those that `openssl req -x509` creates. The TLS
+/// library rejects such certificates even if their issuer is trusted, so zebu's fallback check has to validate them.
 #[tokio::test]
 async fn unusual_certificate_is_accepted_through_valid_intermediate_authorities_only() {
     let pair = Pair::new();
@@ -345,7 +345,8 @@ fn key_with_the_certificate_of_another_is_refused() {
     );
 }
 
-/// Corporate CA certificates often have these critical extensions. On its own, the TLS library refuses all of them.
+/// Tests the critical policy and name extensions that are common in corporate CA certificates. The TLS library rejects
+/// them, so zebu's fallback check has to evaluate them.
 #[tokio::test]
 async fn certificate_is_accepted_within_the_policies_and_names_of_its_authority() {
     let pair = Pair::new();
@@ -440,8 +441,8 @@ async fn purposes_of_the_certificate_count_and_those_of_its_authority_do_not() {
     }
 }
 
-/// Name constraints on a CA in the trust store are ignored. This holds even for a client certificate that is marked as
-/// a CA, which the TLS library would refuse on its own.
+/// Name constraints must be ignored on a CA in the trust store, but enforced on an intermediate CA. The test also uses
+/// client certificates with the CA flag set, which the TLS library rejects and zebu's fallback check handles.
 #[tokio::test]
 async fn name_constraints_of_a_trusted_authority_do_not_count() {
     let pair = Pair::new();

@@ -1,5 +1,5 @@
-//! Tests that revoked certificates are refused. The revocation lists are in a file, or come from a web server on the
-//! loopback address.
+//! Tests that revoked certificates are rejected. The revocation lists are read from a file or downloaded from a local
+//! web server.
 
 #![allow(clippy::unwrap_used)]
 
@@ -187,7 +187,7 @@ async fn certificate_is_refused_without_a_valid_list_of_its_authority() {
     setup.lists(&setup.authority.list(&[], 2021));
     let expired = "the revocation list of the certificate's authority has expired (crl)";
     assert_eq!(setup.connect(&setup.server(), 7, None).await, expired);
-    // This authority has the right name, but a different key.
+    // A list must not be trusted if its signer has the CA's name but a different key.
     setup.lists(&Authority::new("authority").list(&[], LATER));
     assert_ne!(setup.connect(&setup.server(), 7, None).await, "");
 }

@@ -64,9 +64,10 @@ fn matches_any(entry: &Id, ids: &[Id], settings: &Settings) -> bool {
     }
 }
 
-/// Handles the two cases in which a `sasl` ACL entry matches a user with a different name. The SASL superuser matches
-/// every `sasl` entry. The wildcard entry set by `letAnySaslUserDoX` matches every SASL user. Source:
-/// `SASLAuthenticationProvider.matches`.
+/// Returns whether a `sasl` ACL entry matches a user regardless of the name in the entry. This is true if the user is
+/// the SASL superuser, or if the entry is the wildcard configured with `letAnySaslUserDoX`.
+///
+/// Source: `SASLAuthenticationProvider.matches`.
 fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
     entry.scheme == SASL
         && id.scheme == SASL

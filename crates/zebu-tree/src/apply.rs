@@ -114,8 +114,8 @@ impl Tree {
         if let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
-                // In logs from Java ZooKeeper before 3.4, `parent_cversion` is missing and reads as −1. Leave the
-                // parent unchanged in that case: the node already exists, so `cversion` already reflects its creation.
+                // Logs written before ZooKeeper 3.4 have no `parent_cversion`, which then reads as −1. In that case,
+                // leave the parent's `cversion` alone: it was already incremented when the existing node was created.
                 if create.parent_cversion != -1 {
                     raise(parent, header.zxid, create.parent_cversion);
                 }
@@ -139,13 +139,13 @@ impl Tree {
     /// Handles a create transaction for a path that already exists, by resetting the node as if it had just been
     /// created.
     ///
-    /// This happens only when the log is replayed onto a newer state of the tree, because the leader never prepares a
-    /// create for an existing path. The existing node was created by this transaction or a later one, so the rest of
-    /// the replay will bring it up to date. Its children come from later transactions, and are kept.
+    /// The leader never prepares such a create, so this happens only when the log is replayed onto a newer tree. The
+    /// rest of the replay brings the node up to date again. Any children were created by later transactions, and are
+    /// kept.
     ///
-    /// Java ZooKeeper resets only the ACL, but the owner must be reset too. Suppose that session A created an ephemeral
-    /// node, A was closed, and session B then recreated the node. Replaying A's close must delete the node. If that
-    /// transaction does not list A's nodes, they are looked up by owner, so the node must belong to A again.
+    /// Java ZooKeeper resets only the ACL, but the owner matters too. Suppose that the log says: session A creates an
+    /// ephemeral node, A closes, and session B recreates the node. In the newer tree, the node belongs to B. Unless the
+    /// owner is reset to A, a close-session transaction that finds A's nodes by owner will fail to delete it.
     fn begin_again(&mut self, slot: Slot, create: &CreateTxn, stat: &StatPersisted) {
         let old_len = self.nodes.data(slot).len();
         self.replace_node(&create.path, slot, (&create.data).into(), &create.acl, stat);

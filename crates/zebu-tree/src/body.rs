@@ -389,8 +389,8 @@ mod tests {
             data: Stored::Long { value: 5, prefix: 6 },
         };
         check(&odd, 1 + 24 + 302 + 17 + 17 + 5 + 4 + 1 + 8 + 5 + 8);
-        // Optional fields are encoded in groups, such as `mzxid`, `mtime` and `version`. If one field differs from its
-        // initial value, its whole group is encoded.
+        // Optional fields are encoded in groups: for example, `mzxid`, `mtime` and `version` form one group. Changing
+        // any one field must add its whole group to the encoding.
         let change = |change: fn(&mut StatPersisted)| {
             let mut stat = fresh.stat;
             change(&mut stat);

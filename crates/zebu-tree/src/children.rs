@@ -38,8 +38,8 @@ impl Children {
         }
     }
 
-    /// Converts this value into two integers for storage. The first locates the children: it is the slot of the first
-    /// child, or the index of their hash table. The second is the number of children.
+    /// Returns `(location, count)` for storing in the encoded node. `location` is the slot of the first child or, if
+    /// the children are in a hash table, the index of that table.
     pub(crate) const fn to_raw(self) -> (u32, u32) {
         match self {
             Self::None => (NONE, 0),
@@ -251,8 +251,8 @@ impl Table {
         }
     }
 
-    /// Returns the bucket to split when adding a new bucket at index `place`. The result is `place` with its highest
-    /// set bit cleared. For example, adding bucket 6 splits bucket 2.
+    /// Given the index of a new bucket, returns the existing bucket to split: the same index with its highest set bit
+    /// cleared. For example, adding bucket 6 splits bucket 2.
     const fn folded(&self, place: usize) -> usize {
         place & !(1 << place.ilog2())
     }

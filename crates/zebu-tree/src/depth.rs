@@ -1,8 +1,10 @@
 //! The limit on tree depth.
 
-/// Maximum depth of a node. Java servers write and read the tree recursively. With the JVM's default stack size, they
-/// can neither write a snapshot nor restart if a node is more than two to three thousand levels deep. This limit is
-/// lower, because a JVM may be configured with a smaller stack. No application needs even half of this depth.
+/// Maximum depth of a node, chosen so that Java servers do not overflow their stack.
+///
+/// Java servers process the tree recursively. With the default stack size, they can neither write a snapshot nor
+/// restart once the tree is two to three thousand levels deep. The limit leaves a margin for JVMs with smaller stacks,
+/// and is still more than twice as deep as any application needs.
 ///
 /// Source: `DataTree.serializeNode`.
 const LEVELS_MAX: usize = 1000;

@@ -48,7 +48,7 @@ pub(crate) fn node(prefix: u32, stat: &StatPersisted) -> u64 {
     checksum(prefix, stat).into()
 }
 
-/// Like [`node`], but does not widen the result to the 64 bits of a tree digest.
+/// Like [`node`], but returns the node's digest as a `u32` instead of a `u64`.
 pub(crate) fn checksum(prefix: u32, stat: &StatPersisted) -> u32 {
     let mut hasher = Hasher::new_with_initial(prefix);
     hasher.update(&stat.digest_block());

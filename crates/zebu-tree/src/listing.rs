@@ -22,10 +22,10 @@ use crate::tree::NodeView;
 /// Target number of child names per page. Smaller pages are cheaper to reread after a change, but a long child list
 /// needs more of them.
 const PAGE_CHILDREN: usize = 2048;
-/// Limits how much of the tree is scanned to fill one page of child names. The unit is a group of 1024 node slots. A
-/// node's children can be stored far apart, so without a limit one page could require scanning the whole tree.
+/// Maximum range of node storage that one page of child names covers, in groups of 1024 slots. A node's children can be
+/// stored far apart, so without this limit, filling one page could require a scan of the whole tree.
 const PAGE_GROUPS_MAX: usize = 64;
-/// Copying a child's name into the list takes about as long as scanning this many nodes.
+/// Approximate cost of copying one child's name into the list, relative to the cost of scanning one node.
 const NAME_COST: usize = 8;
 
 /// A node's child list, read in batches. Holds the names read so far, and must always be used with the same tree.
@@ -46,8 +46,8 @@ pub struct Listing {
 
 #[derive(Default)]
 struct Page {
-    /// The tree's change count for this page's slots, saved when the page was read. Inserting or removing a node raises
-    /// the tree's count, so a different count means that the page is stale. `None` if the page has not been read yet.
+    /// How many node insertions and removals had occurred in this page's slots when the page was read. The page is
+    /// stale if that count has since changed. `None` if the page has not been read yet.
     changes: Option<u64>,
     /// The names in wire format, each preceded by its length.
     names: Value,

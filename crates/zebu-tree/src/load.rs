@@ -1,9 +1,8 @@
 //! Builds a tree from a snapshot.
 //!
 //! Java servers keep applying transactions while they write a snapshot, and they write the ACL table before the nodes.
-//! A snapshot node may therefore refer to an ACL that was created too late to be in the table. The transaction that set
-//! the ACL arrives later, either from the log or from the leader that sent the tree. Until it is applied, nobody can
-//! access the node.
+//! A node may therefore refer to an ACL that was created too late to be in the table. Only superusers can access such a
+//! node until the transaction that set its ACL arrives, either from the log or from the leader.
 //!
 //! Source: `org.apache.zookeeper.server.DataTree.serialize`, `ReferenceCountedACLCache.addUsage`.
 
@@ -106,8 +105,8 @@ impl Loader {
         }
         let no_parent = || LoadError::NoParent { path: path.into() };
         let (parent, name) = zebu_proto::path::split(path).ok_or_else(no_parent)?;
-        // Reject paths such as `//a`, which would otherwise be loaded as `/a`. Splitting `//a` gives the parent `/`,
-        // whereas splitting the valid path `/a` gives the empty string, which denotes the root in snapshots.
+        // Reject paths such as `//a`, which would otherwise be loaded as `/a`. A valid path never gives the parent `/`
+        // here, because `split` returns the root as the empty string.
         if parent == "/" {
             return Err(no_parent());
         }

@@ -105,8 +105,8 @@ impl Nodes {
         changes.iter().sum()
     }
 
-    /// Iterates over the nodes in part of the node storage, yielding each node's slot and its parent's slot. `groups`
-    /// selects the part, in units of 1024 slots.
+    /// Yields `(slot, parent's slot)` for each node in the given range of slot groups. A group is 1024 consecutive
+    /// slots.
     pub(crate) fn parents(&self, groups: Range<usize>) -> impl Iterator<Item = (Slot, Slot)> + '_ {
         let end = groups.end.min(self.groups());
         let links = self.slots.chunks.get(groups.start..end).unwrap_or_default();
@@ -239,8 +239,8 @@ impl Nodes {
     /// Adds a node as a child of `parent`, and returns its slot. The root is inserted with itself as `parent`, but is
     /// not added to its own child list.
     ///
-    /// `parent_prefix` computes the CRC-32 of the parent's path and data. Every node with children caches that value
-    /// for the tree digest, so the callback is needed when the parent gets its first child.
+    /// Every node with children caches the CRC-32 of its path and data for the tree digest. When the parent gets its
+    /// first child, the `parent_prefix` callback computes that checksum.
     pub(crate) fn insert(
         &mut self,
         parent: Slot,
@@ -300,9 +300,8 @@ impl Nodes {
 
     /// Modifies a node by calling `change` on it. Cannot replace the node's data.
     ///
-    /// If `change` modifies the children or the metadata, it must make sure that `Body::prefix`, the CRC-32 of the
-    /// node's path and data, is set. The encoding of such a node includes that checksum, so this method can panic if
-    /// the checksum is missing.
+    /// If `change` modifies the children or the metadata, it must also set `Body::prefix` (the CRC-32 of the path and
+    /// data) if that is missing. Otherwise, encoding the modified node can panic.
     pub(crate) fn update<R>(&mut self, slot: Slot, change: impl FnOnce(&mut Body<'_>, ValueRef<'_>) -> R) -> R {
         let mut scratch = core::mem::take(&mut self.scratch);
         scratch.clear();
@@ -314,8 +313,8 @@ impl Nodes {
         result
     }
 
-    /// Replaces a node's data, and calls `change` to update its other properties. `prefix` must be the CRC-32 of the
-    /// node's path and new data, which is the first step in computing the node's digest.
+    /// Replaces a node's data, and calls `change` to update its other properties. The `prefix` argument must be the
+    /// CRC-32 of the node's path and new data, which is cached to speed up digest updates.
     pub(crate) fn set_data<R>(
         &mut self,
         slot: Slot,
@@ -370,8 +369,8 @@ impl Nodes {
         }
     }
 
-    /// Returns a 32-bit hash of the name. A parent's child table uses the low bits. Lookups compare all 32 bits before
-    /// comparing names.
+    /// Returns a 32-bit hash of a node name. The low bits select a bucket in the parent's hash table, and the full hash
+    /// lets lookups skip most name comparisons.
     fn hash(&self, name: &[u8]) -> u32 {
         let [a, b, c, d, ..] = self.hash.hash_one(name).to_le_bytes();
         u32::from_le_bytes([a, b, c, d])

@@ -70,8 +70,8 @@ struct NodeState {
 }
 
 impl NodeState {
-    /// Updates this parent's state for a child created by transaction `zxid`. If the new `cversion` has wrapped around,
-    /// the old, higher value is kept. This matches the tree, where applying a transaction never lowers `cversion`.
+    /// Updates this node's state after transaction `zxid` has added a child. Like the tree itself, this never lowers
+    /// `cversion`, even if the new value has wrapped around.
     fn add_child(&mut self, zxid: Zxid, cversion: i32) {
         if cversion > self.stat.cversion {
             self.stat.cversion = cversion;
@@ -487,8 +487,8 @@ impl Pending {
         })
     }
 
-    /// Prepares all elements of a multi. Each element sees the effects of the previous ones. If an element fails, the
-    /// transaction contains only error codes, and the effects of the previous elements are undone.
+    /// Prepares the operations of a multi in order, so that each sees the effects of the earlier ones. If any operation
+    /// fails, those effects are undone and the transaction contains only error codes.
     fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, multi: &MultiRequest<'_>) -> Txn {
         let mut elements = Vec::with_capacity(multi.ops.len());
         for op in &multi.ops {
@@ -535,8 +535,9 @@ impl Pending {
 
 /// Returns the opcode and TTL for a create inside a multi. Both depend on the create's flags.
 ///
-/// Unless `create2_txns_in_multi` is set, a create2 becomes a create, as with Java leaders up to 3.8.1. The resulting
-/// node is the same, and older servers do not accept a create2 transaction inside a multi (ZOOKEEPER-4026).
+/// Older Java servers do not accept a `create2` transaction inside a multi (ZOOKEEPER-4026). So unless
+/// `create2_txns_in_multi` is set, `create2` is replaced with `create`, which produces the same node. Java leaders up
+/// to 3.8.1 make the same replacement.
 ///
 /// Source: `org.apache.zookeeper.Op.create`, `Op.Create.getOpcode`, `DataTree.processTxn`.
 fn inside_multi(create: &CreateRequest<'_>, settings: &Settings) -> (OpCode, i64) {

@@ -70,8 +70,8 @@ pub fn readable_when_new(path: &str, data: Option<&[u8]>) -> Option<String> {
     readable(path, data)
 }
 
-/// Returns the data to store when a client writes `data` to `path`, or `None` to store `data` unchanged. Limits and
-/// usage are stored in a form that all Java servers can read.
+/// Normalizes data written to a quota node, so that all Java releases can parse it. Returns `None` if `path` is not a
+/// quota node or `data` is already normalized.
 ///
 /// If Java servers cannot parse a quota, they crash on the next write to its subtree, and again at each restart.
 /// Releases up to 3.6 read only the node count and the byte count, in that order, and the node count must fit in an
@@ -147,10 +147,10 @@ pub(crate) struct Size {
 /// write to the quota's subtree.
 const TEXT_BYTES_MAX: usize = 1 << 10;
 
-/// The contents of a `zookeeper_limits` or `zookeeper_stats` node: `count=N,bytes=N`, followed by `=` and `;key=N` for
-/// each hard limit.
+/// The contents of a `zookeeper_limits` or `zookeeper_stats` node.
 ///
-/// If a client wrote unknown keys, Java ZooKeeper preserves them when it updates the usage. Zebu drops them.
+/// The text format is `count=N,bytes=N` or, with hard limits, `count=N,bytes=N=;byteHardLimit=N;countHardLimit=N`. Zebu
+/// drops unknown keys when it updates the usage, whereas Java ZooKeeper preserves them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Track {
     /// Node count: the soft limit in a `zookeeper_limits` node, or the current count in a `zookeeper_stats` node. −1

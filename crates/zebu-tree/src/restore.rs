@@ -52,8 +52,8 @@ const ACL: u8 = 1 << 2;
 const COUNTER: u8 = 1 << 3;
 /// The node is ephemeral or below an ephemeral node, so it is not restored.
 const LEFT_OUT: u8 = 1 << 4;
-/// Flag for the nodes below [`QUOTA`] that define quotas. They are restored first, so that the server can count each
-/// quota's usage node by node. A quota created last would force a scan of its whole subtree in one step.
+/// Flag for the nodes below [`QUOTA`] that define quotas. They are restored first, so that usage is counted
+/// incrementally as the other nodes are created. Restoring a quota last would require one long scan of its subtree.
 const LIMITS: u8 = 1 << 5;
 /// The node is a quota's `zookeeper_stats` node, or is below one. Nodes with this flag are created after all
 /// `zookeeper_limits` nodes.
@@ -67,7 +67,7 @@ const FIXED: u8 = LEFT_OUT | LIMITS | USAGE;
 /// `USAGE`), then all nodes with neither flag.
 const ORDER: [u8; 3] = [LIMITS, USAGE, 0];
 
-/// Error for a snapshot node that servers would be unable to read back from their logs or snapshots.
+/// Why a snapshot cannot be restored. Each variant names the offending node.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Unfit {
@@ -118,8 +118,8 @@ impl Difference {
     }
 }
 
-/// A snapshot's tree, and its differences from the current tree. Uses 9 bytes of memory per node on top of the
-/// snapshot's tree.
+/// A restore in progress: the tree loaded from the snapshot, and how it differs from the current tree. Tracking the
+/// differences takes 9 bytes per node.
 pub struct Restoration {
     wanted: Tree,
     /// The node that holds the ensemble configuration.
@@ -134,10 +134,11 @@ pub struct Restoration {
     missing: Vec<u32>,
     /// For each node in the current tree, the slot of the matching snapshot node, or [`NONE`].
     twins: Vec<Slot>,
-    /// Child counters (`cversion`) to preserve for nodes that must be deleted and recreated. A node is recreated if its
-    /// type, or an ancestor's type, differs from the snapshot. Its counter must never decrease, because clients may
-    /// have seen sequential names generated from it. The map is keyed by the node's slot in the snapshot, and is kept
-    /// from one comparison to the next.
+    /// The `cversion` to preserve for each node that the restore deletes and recreates, keyed by the node's slot in the
+    /// snapshot. A lower `cversion` would repeat sequential names that clients may already have seen.
+    ///
+    /// A node is recreated if it or an ancestor has a different type in the snapshot. The map is not cleared between
+    /// comparisons.
     counters: BTreeMap<Slot, i32>,
     /// Nodes to delete from the current tree, parents before children.
     surplus: Vec<Slot>,
@@ -154,11 +155,11 @@ pub struct Restoration {
 }
 
 impl Restoration {
-    /// Prepares to restore a snapshot's tree.
+    /// Prepares to restore the tree `wanted`, which was loaded from a snapshot.
     ///
     /// # Errors
-    /// If a built-in node is missing or not persistent. Also if a node would crash Java servers, is too deep, or does
-    /// not fit into a transaction.
+    /// - If a built-in node is missing or is not persistent.
+    /// - If a node would crash Java servers, is too deep, or does not fit into a transaction.
     pub fn new(mut wanted: Tree) -> Result<Self, Unfit> {
         wanted.make_limits_readable();
         let slots = wanted.nodes.end() as usize;
@@ -301,9 +302,9 @@ impl Restoration {
                 self.surplus.push(slot);
             }
             let replaced = match found {
-                // An ancestor of this node will be deleted. If the restore then recreates both, this node must keep its
-                // `cversion`, so search the snapshot for its full path. The search is unnecessary if `counters` is
-                // empty, because every ancestor that will be recreated has an entry there.
+                // This node is being deleted along with an ancestor. Look up its full path in the snapshot, because its
+                // `cversion` must be preserved if it will be recreated. Skip the lookup if `counters` is empty, which
+                // means that no ancestor will be recreated.
                 None if above == NONE && !self.counters.is_empty() => wanted
                     .find(&tree.path_of(slot))
                     .filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0),
@@ -348,9 +349,10 @@ impl Restoration {
         compared
     }
 
-    /// Returns whether a `zookeeper_stats` node must be recreated to make the server recount the quota's usage. A
-    /// recount is needed if the quota's `zookeeper_limits` node exists only in the snapshot. The server does not track
-    /// usage for a quota without that node, so the stored usage may be out of date.
+    /// Returns whether a `zookeeper_stats` node must be recreated, which makes the server recount the quota's usage.
+    ///
+    /// The server tracks usage only while the quota has a `zookeeper_limits` node. If the restore is about to bring
+    /// that node back, the stored usage may therefore be stale.
     fn needs_recount(&self, tree: &Tree, parent: Slot, twin: Slot) -> bool {
         let wanted = &self.wanted.nodes;
         let limits = quota::LIMITS.as_bytes();

@@ -14,8 +14,10 @@ use crate::hash::SeededMap;
 /// Maximum number of entries in an ACL without an index. Scanning so few entries is as fast as using an index.
 const SHORT: usize = 8;
 
-/// An ACL with an index of the permissions that it grants. The index is needed because a client can store an ACL with
-/// tens of thousands of entries, and then send one request that causes tens of thousands of checks against that ACL.
+/// An ACL with an index for fast permission checks.
+///
+/// A linear scan would let one client stall the server: an ACL can have tens of thousands of entries, and a single
+/// multi can check it tens of thousands of times.
 #[derive(Clone)]
 pub struct Rights {
     list: AclList,

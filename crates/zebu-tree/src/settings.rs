@@ -30,9 +30,10 @@ pub struct Settings {
     pub digest: bool,
     /// `closeSessionTxn.enabled`: the transaction that closes a session lists the ephemeral nodes that it deletes.
     pub close_session_txn: bool,
-    /// `multi.create2Txns`: whether a multi may contain `create2` transactions. If false, they are logged as plain
-    /// `create` transactions. Java ZooKeeper up to 3.7.1 and 3.8.1 skips every multi that contains a `create2`, so
-    /// enable this only if no such release will ever read the log.
+    /// `multi.create2Txns`: whether to log `create2` operations in a multi as `create2` instead of plain `create`.
+    ///
+    /// Enable this only if no old Java server will ever read the log. Releases up to 3.7.1, as well as 3.8.0 and 3.8.1,
+    /// skip every multi that contains a `create2`.
     pub create2_txns_in_multi: bool,
     /// Maximum frame size that clients and servers accept, in bytes (`jute.maxbuffer`).
     pub txn_bytes_max: usize,
@@ -42,8 +43,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns whether `scheme` is an optional ACL scheme (`digest`, `sasl` or `x509`) and is enabled. Callers must
-    /// handle the always-available schemes `world` and `ip` themselves, because this returns `false` for them.
+    /// Returns whether the optional ACL scheme `scheme` (`digest`, `sasl` or `x509`) is enabled. Returns `false` for
+    /// any other scheme, even for `world` and `ip`, which are always available.
     #[must_use]
     pub fn has_scheme(&self, scheme: &str) -> bool {
         match scheme {

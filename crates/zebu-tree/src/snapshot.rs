@@ -1,9 +1,11 @@
 //! Takes consistent snapshots while the tree keeps changing.
 //!
-//! Starting a snapshot (a capture) fixes its zxid, but copies no nodes. The nodes are then read in batches, in storage
+//! Starting a snapshot records the current zxid, but copies no nodes. The nodes are then read in batches, in storage
 //! order, and transactions can be applied between batches. Before a transaction changes a node that has not been read
-//! yet, the old node is saved. The snapshot is therefore exactly the tree at its zxid, with the matching digest, and
-//! loading it needs none of the fix-ups required for Java's fuzzy snapshots, which may include later changes.
+//! yet, a copy of the node is saved for the snapshot.
+//!
+//! The snapshot and its digest therefore match the tree at that zxid exactly. Java's fuzzy snapshots, by contrast, may
+//! include later changes and need fix-ups when loaded.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -43,8 +45,8 @@ struct Unread {
 
 /// The state that a [`Capture`] shares with its tree. Becomes `None` when the `Capture` is dropped.
 ///
-/// A spin lock is enough, because the lock is almost never contended. Reading a snapshot takes `&Tree` and saving a
-/// node takes `&mut Tree`, so the two cannot overlap. Only a drop can compete with a write, and only for an instant.
+/// A spin lock is enough, because contention is rare and brief. Snapshot reads (`&Tree`) cannot overlap with writes
+/// (`&mut Tree`), so the lock is contended only if a `Capture` is dropped during a write.
 type SharedUnread = Arc<SpinMutex<Option<Unread>>>;
 
 /// The snapshots in progress. Finished ones are removed lazily, when the tree changes or another snapshot starts.

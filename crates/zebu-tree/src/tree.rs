@@ -41,8 +41,8 @@ pub struct Tree {
     pub(crate) containers: BTreeSet<Slot>,
     pub(crate) ttl_nodes: BTreeSet<Slot>,
     pub(crate) quotas: Quotas,
-    /// Cached subtree sizes, keyed by the slot of the subtree's top node. A size is computed when a quota first needs
-    /// it, and then kept up to date. So even if clients keep recreating a quota, only the first computation is slow.
+    /// Cached subtree sizes, keyed by the slot of the subtree's root. A size is computed when a quota first needs it
+    /// and is kept up to date from then on, so recreating the quota does not require another scan of the subtree.
     pub(crate) sizes: SeededMap<Slot, Size>,
     pub(crate) digest: u64,
     /// Number of nodes that have a non-ASCII path and are included in the tree digest.
@@ -243,9 +243,8 @@ impl Tree {
         if top == ROOT {
             return Some(self.nodes.len() - 1);
         }
-        // Count a small subtree by following the links between its nodes, which takes about 85 ns per node in a large
-        // tree. For a larger subtree, scan all slots: this takes only 2 ns per slot, but includes the slots of nodes
-        // outside the subtree.
+        // Count a small subtree by walking it, at about 85 ns per node in a large tree. For a large subtree, a
+        // sequential scan of the node storage is faster: it also visits unrelated nodes, but takes only 2 ns per node.
         const FEW: usize = 10_000;
         let few = self.subtree(top).take(FEW).count();
         Some(if few < FEW {

@@ -75,9 +75,9 @@ impl Tree {
         }
         if expected == self.digest {
             if self.foreign_paths > 0 {
-                // The digests match despite non-ASCII paths, so the leader encodes paths as UTF-8, as zebu does. Forget
-                // any character set detected earlier, even in this epoch: a standalone server can restart with a
-                // different locale and stay in the same epoch.
+                // The digests match although there are non-ASCII paths, so the other digest was also computed with
+                // UTF-8. Discard the character set cached for this epoch. It can be stale, because a standalone server
+                // stays in the same epoch when it restarts with a different locale.
                 self.charset = None;
             }
             return Verdict::Equal;
@@ -219,8 +219,8 @@ mod tests {
         tree.set_last_zxid(Zxid::epoch_start(Epoch(2)).next());
         assert_eq!(verdict(&mut tree, in_ascii), Verdict::Incomparable);
         assert_eq!(verdict(&mut tree, other), Verdict::Incomparable);
-        // So far, the tree has assumed that the leader does not use UTF-8, and has ignored digest mismatches. One
-        // matching digest disproves that assumption. The next mismatch must therefore be reported.
+        // The mismatches above were ignored because the leader appeared not to use UTF-8. A matching digest proves that
+        // it does, so the next mismatch must be reported.
         assert_eq!(verdict(&mut tree, own), Verdict::Equal);
         assert!(is_different(verdict(&mut tree, other)));
     }

@@ -32,8 +32,8 @@ pub struct LogRead {
     pub learner: LearnerId,
     /// The last transaction that the learner has.
     pub after: Zxid,
-    /// Zxid of the last transaction to read. That transaction is already durable. If `until` equals `after`, the read
-    /// is empty, and serves only to wait until the learner has received all data sent so far.
+    /// Zxid of the last transaction to read, which is already durable. If this equals `after`, there is nothing to
+    /// read: the request only waits until the learner has received everything sent so far.
     pub until: Zxid,
     /// Stop reading once the transactions add up to this many bytes. The result must contain at least one transaction,
     /// whatever its size.
@@ -78,9 +78,10 @@ impl Default for SyncLimits {
 }
 
 impl SyncLimits {
-    /// Returns the reason to refuse an observer if too many learners are being synchronized at once. Snapshot transfers
-    /// and DIFF or TRUNC synchronizations have separate limits. `sent` holds the messages prepared for this observer,
-    /// which determine the kind of synchronization. `all` lists the synchronizations in progress, including this one.
+    /// Returns a reason to reject an observer if too many learners are already being synchronized.
+    ///
+    /// `sent` holds the messages prepared for the observer. The first message selects the limit: there is one for SNAP,
+    /// and another for DIFF and TRUNC. `all` yields every synchronization in progress, including the observer's.
     pub(crate) fn refusal<'a>(
         self,
         sent: &[LeaderEffect],
@@ -143,8 +144,8 @@ pub(crate) struct CatchUp {
     /// True while the server waits for the learner to receive the data already sent. See [`CatchUp::pause`].
     is_pausing: bool,
     portion_bytes: usize,
-    /// The learner's most recently measured lag, as a difference of zxids. If the lag does not shrink, the server sends
-    /// more transactions at a time.
+    /// How far behind the learner was at the last check, in zxids. If the learner is not catching up, the server
+    /// increases the batch size.
     distance: i64,
 }
 
@@ -163,8 +164,8 @@ impl CatchUp {
         }
     }
 
-    /// Records that the learner's log contains all its transactions after `zxid`. The learner may have received earlier
-    /// transactions in a snapshot, in which case they are not in its log.
+    /// Records that the learner has logged every transaction it received after `zxid`. Earlier transactions may have
+    /// arrived in a snapshot, and so may be missing from its log.
     pub(crate) const fn logged_after(self, zxid: Option<Zxid>) -> Self {
         Self {
             logged_after: zxid,
@@ -193,8 +194,8 @@ impl CatchUp {
         self.start(plan, Vec::new(), committed, out)
     }
 
-    /// Starts synchronizing a learner that is already up to date, by sending it an empty DIFF. Unlike `begin`, this
-    /// also works if the learner's last zxid is counter 0 of the current epoch, which belongs to no transaction.
+    /// Sends an empty DIFF to a learner that is already up to date. Unlike `begin`, this does not look up the learner's
+    /// last zxid in the history, so it also works for the current epoch's starting zxid (counter 0).
     pub(crate) fn begin_complete(&mut self, committed: Committed<'_>, out: &mut Vec<LeaderEffect>) -> Next {
         let after = self.last_zxid;
         self.start(SyncPlan::Diff { after }, Vec::new(), committed, out)
@@ -216,8 +217,8 @@ impl CatchUp {
         };
         match part.filter(|part| part.continues(sent)) {
             Some(part) => self.send(part.entries, out),
-            // `pause` issued this log read only to wait for the learner, so an empty result is normal. If transactions
-            // were evicted from memory during the wait, `next` reads them from the log.
+            // An empty result is expected here, because this read only served to wait for the learner (see `pause`).
+            // Any transactions evicted from memory during the wait are fetched by the next log read.
             None if self.is_pausing => {}
             None => return Next::Lost,
         }
@@ -234,9 +235,9 @@ impl CatchUp {
     ) -> Next {
         let last = committed.recent.last();
         let (first, after) = match plan {
-            // Use the higher of the two zxids, because DIFF must not carry one below the learner's own (`after`). The
-            // learner's zxid can mark the start of an epoch, such as 0x300000000, while this server's last transaction
-            // is still in an earlier epoch.
+            // The zxid in DIFF must not be lower than the learner's last zxid (`after`). This server's last transaction
+            // can be lower if the learner is at the start of an epoch that has no transactions yet, such as
+            // 0x300000000.
             SyncPlan::Diff { after } => (LeaderMessage::Diff { zxid: last.max(after) }, after),
             SyncPlan::Truncate { to } => (LeaderMessage::Trunc { zxid: to }, to),
             SyncPlan::Snapshot | SyncPlan::Older => {
@@ -345,9 +346,8 @@ impl LogReads {
     /// durable on this server. Being committed is not enough, because other servers can form the quorum before this one
     /// has flushed its log.
     pub(crate) fn next(&mut self, durable: Zxid) -> Option<LogRead> {
-        // A log read must end at a real record, and cannot go past `durable`. Early in an epoch, `durable` can be a
-        // zxid with counter 0, such as 0x300000000, which has no record. A read that would end there waits until more
-        // of the log is durable.
+        // Reads are cut short at `durable`, but must end at an actual log record. If `durable` is the start of an epoch
+        // (such as 0x300000000), there is no such record, so postpone the read until more has been flushed.
         let ends_with_txn = |read: &LogRead| durable >= read.until || durable.counter() != 0;
         let is_there = |read: &LogRead| read.until == read.after || durable > read.after && ends_with_txn(read);
         let read = self
@@ -416,9 +416,9 @@ mod tests {
         assert_eq!((next, total), (Next::Complete, 59 * TXN));
     }
 
-    /// Synchronizes a learner while clients keep writing, and returns the zxids of the proposals sent to it. During
-    /// each log read, the clients write 30 transactions of 100 KiB. During the first read, they write `during_first`
-    /// more.
+    /// Synchronizes a learner while clients keep writing, and returns the zxids of the proposals sent to it. The
+    /// clients write 30 transactions of 100 KiB during each log read. `during_first` is the number of additional
+    /// transactions written during the first read.
     fn catch_up_with_writers(last_zxid: Zxid, during_first: usize) -> Vec<Zxid> {
         const TXN: usize = 100 << 10;
         let mut recent = RecentHistory::new(Zxid(1), 1000);
@@ -460,8 +460,8 @@ mod tests {
         assert_eq!(catch_up_with_writers(Zxid(1), 0)[0], Zxid(2));
     }
 
-    /// Clients write heavily while the learner receives the tree or its first batch of transactions. The new
-    /// transactions do not all fit in memory.
+    /// While the learner is receiving its snapshot or first batch, clients write more transactions than fit in memory.
+    /// The learner must still receive all of them.
     #[test]
     fn transactions_that_leave_memory_during_a_transfer_are_read_from_the_log() {
         let many = BYTES_MAX / (100 << 10) + 100;

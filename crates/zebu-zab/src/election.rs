@@ -15,20 +15,19 @@ use crate::history::NO_HISTORY;
 use crate::members::Members;
 use crate::vote::Ballot;
 
-/// Maximum interval between notifications from a server that is waiting for others to elect a leader: an observer, or a
-/// voter that may have lost data.
+/// Maximum interval at which observers, and voters that may have lost data, poll for the result of an election.
 const BYSTANDER_REPEAT_MS_MAX: u64 = 1000;
 
 /// How long a voter in a two-voter ensemble waits for a reachable but silent peer before leading alone. The delay gives
 /// a peer that is still starting up enough time to vote.
 const SURVIVOR_WAIT_MS: u64 = 4000;
 
-/// How long a server looks for a leader before it also asks the observers for the current configuration. If every voter
-/// in its own outdated configuration has left the ensemble, only the observers can supply the current one.
+/// How long a server looks for a leader before it also asks the observers for the current configuration. The observers
+/// may be the only servers left to ask, if all the voters that this server knows have left the ensemble.
 const ASK_OBSERVERS_MS: u64 = 2000;
 
-/// How long a server that prefers not to lead, for example because its disk is nearly full, waits before proposing
-/// itself as leader. Until then, it proposes nobody and only asks the other voters for their proposals.
+/// How long a server that prefers not to lead waits for another candidate before proposing itself. Meanwhile, it only
+/// asks the other voters for their proposals. A nearly full disk is one reason to prefer not to lead.
 const YIELD_MS: u64 = 1000;
 
 /// A notification and its recipient.
@@ -46,8 +45,8 @@ pub struct ElectionTimes {
     /// Delay before a proposal is first resent (`zookeeper.fastleader.minNotificationInterval`).
     pub repeat_ms_min: u64,
     /// Maximum interval between resends of a proposal (`zookeeper.fastleader.maxNotificationInterval`). The interval
-    /// doubles with each resend up to this limit. Java ZooKeeper's limit is a minute, which makes a long-isolated Java
-    /// server slow to find the others.
+    /// doubles with each resend up to this limit. Java ZooKeeper defaults to a minute, so a Java server is slow to
+    /// rejoin after a long network partition.
     ///
     /// Regardless of this limit, servers that cannot vote resend at least once a second, because they are not notified
     /// when an election ends.
@@ -135,14 +134,14 @@ struct Looking {
     /// Deadline for a server that prefers not to lead. If no other candidate has appeared by this time, the server
     /// proposes itself anyway.
     yields_until: Millis,
-    /// Deadline for the other voter's vote in a two-voter ensemble. After this time, a silent voter is treated as
+    /// In a two-voter ensemble, the time at which this server stops waiting for its peer to vote and treats the peer as
     /// unreachable.
     alone_at: Millis,
     /// If no leader is found by this time, this server also asks the observers for the current configuration, in case
     /// its own list of voters is out of date.
     asks_observers_from: Millis,
-    /// The epoch of a leader that this server refuses to join, if any. A leader is refused if its epoch is older than
-    /// that of this server's last transaction.
+    /// Set to a leader's epoch when this server refuses to join that leader, because this server has already logged a
+    /// transaction from a later epoch.
     older: Option<Epoch>,
     /// Time at which this server's proposal wins if no better one arrives. `None` until a quorum agrees with the
     /// proposal.
@@ -182,8 +181,7 @@ impl Election {
         }
     }
 
-    /// Injects a fault: the server joins a leader even if the server's own log has transactions from a later epoch than
-    /// the leader's.
+    /// Injects a fault: this server joins a leader despite having logged transactions from a later epoch.
     #[cfg(feature = "faults")]
     pub(crate) const fn join_any_epoch(&mut self) {
         self.joins_any_epoch = true;
@@ -207,8 +205,8 @@ impl Election {
         self.decided.vote
     }
 
-    /// Returns the epoch of a leader that this server has refused to join, if any. A leader is refused if this server's
-    /// log has transactions from an epoch later than the leader's.
+    /// Returns the leader's epoch if this server has refused to join the leader. It refuses if it has already logged a
+    /// transaction from a later epoch.
     #[must_use]
     pub(crate) fn older_leader(&self) -> Option<Epoch> {
         self.looking.as_ref()?.older
@@ -242,9 +240,9 @@ impl Election {
             yields: standing.yields && may_yield,
             ..standing
         };
-        // A server that proposes no candidate starts at round 0, and later adopts the other servers' round. If it were
-        // in a higher round than they are, it would ignore their proposals and never vote. This matters even for a
-        // non-voter, which may have become a voter in a configuration that it has not seen yet.
+        // If this server has no candidate, start at round 0 and adopt the other servers' round later. Proposals from
+        // earlier rounds are ignored, so starting too high could keep this server from ever voting. Non-voters do the
+        // same, because a configuration that they have not seen yet may need their vote.
         let first = if self.standing.yields {
             Vote::NONE
         } else {
@@ -268,9 +266,9 @@ impl Election {
         if let Some(leader) = self.refused_by.take()
             && self.standing.yields
         {
-            // The previous leader refused this server, possibly because this server has accepted a later epoch. That
-            // leader will keep refusing until it learns this server's epoch and last zxid. An empty vote contains
-            // neither, so send that leader a vote for this server instead.
+            // Send a real vote, instead of an empty one, to the leader that last rejected this server. If the cause was
+            // that this server had accepted a later epoch, the leader will keep rejecting it until a vote reveals this
+            // server's epoch and last zxid.
             let own = self.own_vote();
             let to_leader = out.iter_mut().filter(|outgoing| outgoing.to == leader);
             to_leader.for_each(|outgoing| outgoing.notification.vote = own);
@@ -312,9 +310,9 @@ impl Election {
         self.count(now)
     }
 
-    /// Records that this server has abandoned a leader that went silent or closed the connection. The next election
-    /// treats that leader as unreachable until a notification arrives from it. Being able to connect is not enough,
-    /// because a frozen server may still accept connections.
+    /// Marks the previous leader as unreachable after it went silent or closed the connection. The next election does
+    /// not wait for that server until it sends a notification. A successful connection does not prove that the server
+    /// is back, because a frozen process may still accept connections.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
     }
@@ -468,8 +466,8 @@ impl Election {
                 looking.proposal = notification.vote;
                 self.propose(out);
             }
-            // The sender has not received this server's better proposal yet, because it started looking for a leader
-            // after this server's last broadcast.
+            // Reply with this server's better proposal. The sender may have joined the election too late to receive the
+            // last broadcast.
             Ordering::Equal if looking.proposal.order(&notification.vote) == Ordering::Greater => {
                 self.answer_once(from, notification, out);
             }
@@ -485,9 +483,9 @@ impl Election {
         if !self.members.is_known_voter(leader) {
             return None;
         }
-        // Ignore a vote for this server if the server may have lost data since the vote was cast, for example across a
-        // restart. Otherwise it could become leader and form a quorum with followers that lack the same data. Java
-        // ZooKeeper accepts such votes.
+        // Ignore a vote for this server if this server may have lost data since the vote was cast, for example in a
+        // restart. If it became leader with followers that also lack that data, committed transactions would be lost.
+        // Java ZooKeeper accepts such votes.
         if leader == self.me && self.may_lack_history_of(&notification.vote) {
             return None;
         }
@@ -498,12 +496,12 @@ impl Election {
         if is_of_this_round {
             looking.received.insert(from, ballot);
         }
-        // Do not join a leader whose epoch is older than that of this server's last transaction. Such a leader would
-        // either truncate this server's log or keep rejecting this server. This situation arises when the leader is
-        // about to be replaced, or when the other servers were restored from a backup.
+        // Do not join a leader if this server has logged a transaction from a later epoch, because the leader would
+        // either truncate the log or keep rejecting this server. This happens when the leader is about to be replaced,
+        // or when the other servers were restored from a backup.
         //
-        // `currentEpoch` is not used for this check, because it can come from a leader that failed before establishing
-        // its epoch. The next leader may announce a lower epoch at first, and may need this server for a quorum.
+        // Comparing with `currentEpoch` would be too strict. A leader can raise it and then fail before the epoch is
+        // established. The next leader may announce a lower epoch at first, yet need this server for a quorum.
         let own_epoch = match self.standing.last_zxid {
             NO_HISTORY => 0,
             last => i64::from(last.epoch().0),
@@ -525,19 +523,19 @@ impl Election {
         None
     }
 
-    /// Returns whether this server may have lost transactions since `vote` was cast for it. That is the case if its
-    /// data is gone, or if its epoch and last zxid are now lower than those recorded in `vote`.
+    /// Returns whether this server may have lost transactions since `vote` named it as leader: either its data is gone,
+    /// or its epoch and last zxid are now behind those in `vote`.
     fn may_lack_history_of(&self, vote: &Vote) -> bool {
         let own = (i64::from(self.standing.current_epoch.0), self.standing.last_zxid);
         self.standing.last_zxid == NO_HISTORY || own < (vote.peer_epoch, vote.zxid)
     }
 
-    /// Returns whether the leader named in `ballot` has the votes of a quorum and has itself reported that it is
-    /// leading. The second condition keeps this server from joining a leader that has failed.
+    /// Returns whether a quorum has voted for the leader named in `ballot`, and that leader has confirmed that it is
+    /// leading. Without the confirmation, this server might join a leader that has failed.
     ///
-    /// Only the committed configuration is checked. A proposed configuration may have been lost when its leader failed,
-    /// so it might never reach a quorum. Ignoring it here is safe, because the leader itself still needs a quorum in
-    /// every configuration.
+    /// Votes are counted only in the committed configuration. A proposed configuration may have been abandoned when its
+    /// leader failed, so waiting for its quorum could take forever. This is safe, because the leader itself still needs
+    /// a quorum in every configuration.
     ///
     /// Source: `FastLeaderElection.checkLeader`.
     fn is_elected(&self, votes: &BTreeMap<Sid, Ballot>, ballot: &Ballot) -> bool {
@@ -571,8 +569,8 @@ impl Election {
 
     /// Counts the votes in this round. Returns the election result, if there is one yet.
     fn count(&mut self, now: Millis) -> Option<Decision> {
-        // A server that may have lost its data does not count votes. Otherwise it would elect itself in a configuration
-        // where its own vote is enough for a quorum.
+        // Do not count votes if this server may have lost its data. In a configuration where its own vote is a quorum,
+        // it would otherwise become leader without that data.
         if self.standing.last_zxid == NO_HISTORY {
             return None;
         }
@@ -709,9 +707,8 @@ impl Election {
         }
     }
 
-    /// Replies to a vote with this server's own proposal. If the sender repeats the same vote, it gets no second reply
-    /// until after this server's next periodic resend of its proposal. Without this limit, two servers could reply to
-    /// each other endlessly.
+    /// Replies to a vote with this server's own proposal. Repeats of the same vote get at most one reply per resend
+    /// interval, because two servers could otherwise reply to each other endlessly.
     fn answer_once(&mut self, to: Sid, heard: &Notification, out: &mut Vec<Outgoing>) {
         let Some(looking) = &mut self.looking else { return };
         let heard = ballot(heard);

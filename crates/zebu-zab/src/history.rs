@@ -8,9 +8,10 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::Zxid;
 
-/// The value that a server reports as its last zxid if its history cannot be trusted. Such a server receives no votes,
-/// is always sent a full snapshot, and does not count towards the quorum for a new epoch. Zero would not work as this
-/// marker, because the leader's in-memory history may begin at zxid 0.
+/// The last zxid that a server reports if its history cannot be trusted.
+///
+/// Such a server receives no votes, is always sent a snapshot, and does not count towards the quorum for a new epoch.
+/// Reporting 0 would not force a snapshot, because a leader whose in-memory history starts at 0 would send a DIFF.
 ///
 /// Source: `ZKDatabase.loadDataBase` with `zookeeper.db.autocreate=false`.
 pub(crate) const NO_HISTORY: Zxid = Zxid(-1);
@@ -191,12 +192,12 @@ impl RecentHistory {
         }
     }
 
-    /// Returns whether it is safe to send TRUNC to a learner whose last zxid is `peer`. The target of the truncation is
-    /// the last zxid of this history, and the learner's log must have a record with that zxid.
+    /// Returns whether it is safe to send TRUNC to a learner whose last zxid is `peer`. It is safe only if the
+    /// learner's log contains the zxid to truncate to, which is the last zxid of this history.
     ///
-    /// If that record is missing, a Java learner cuts its log after the next record instead. An uncommitted transaction
-    /// then stays in its log permanently. The record is missing if the zxid marks the start of an epoch, or if the
-    /// learner received the transaction as part of a snapshot. Java leaders send TRUNC even in these cases.
+    /// The log lacks that zxid if it marks the start of an epoch, or if the transaction arrived in a snapshot. A Java
+    /// learner then truncates one record too late, and keeps an uncommitted transaction forever. Java leaders do not
+    /// make this check.
     fn can_truncate(&self, peer: Zxid, logged_after: Option<Zxid>) -> bool {
         #[cfg(feature = "faults")]
         if self.truncates_anywhere {
@@ -228,8 +229,8 @@ impl LogPart {
 
     /// Returns whether this batch starts right after the zxid `last` and has no gaps.
     ///
-    /// Normally, the log record before the batch must be `last` itself. But if `last` marks the start of an epoch, it
-    /// has no record, so it only needs to fall between the preceding record and the batch.
+    /// Normally, the log record before the batch must have that zxid. An epoch's starting zxid (counter 0) is never
+    /// logged, however, so it may lie anywhere between that record and the batch.
     pub(crate) fn continues(&self, last: Zxid) -> bool {
         let is_next = self.entries.first().is_some_and(|first| first.zxid > last);
         is_next && self.is_whole() && (self.before == last || self.before < last && last.counter() == 0)
@@ -293,9 +294,10 @@ mod tests {
         history
     }
 
-    /// Checks that zebu chooses the same synchronization method as a Java leader. The leader is in epoch 3, and its
-    /// history runs from 0x200000001 to 0x200000011. The one exception is a truncation across an epoch boundary: Java
-    /// sends TRUNC, but zebu sends a snapshot.
+    /// Checks that zebu chooses the same synchronization method as Java ZooKeeper, with one exception: where Java would
+    /// truncate across an epoch boundary, zebu sends a snapshot.
+    ///
+    /// In this test, the leader is in epoch 3 and has transactions 0x200000001 to 0x200000011 in memory.
     #[test]
     fn sync_plans_match_java_zookeeper() {
         let entries: Vec<Zxid> = (1..=0x11).map(|counter| zxid(2, counter)).collect();
@@ -379,9 +381,8 @@ mod tests {
         );
     }
 
-    /// If the truncation target may be missing from the learner's log, the leader must send a snapshot instead of
-    /// TRUNC. A Java learner that lacks the target cuts its log after the next record, and so keeps one uncommitted
-    /// transaction.
+    /// The leader must send a snapshot instead of TRUNC if the learner's log may lack the zxid to truncate to. When a
+    /// Java learner cannot find that zxid, it truncates one record too late and keeps an uncommitted transaction.
     #[test]
     fn no_log_is_truncated_to_a_zxid_that_it_may_lack() {
         for last in [zxid(0, 0), zxid(1, 0), zxid(1, 7)] {
@@ -483,8 +484,8 @@ mod tests {
             SyncPlan::Snapshot,
             "nothing to lead on with"
         );
-        // The learner's last transaction, 7 in epoch 2, is missing from the leader's log. The histories have diverged,
-        // so the learner gets a snapshot.
+        // The learner's last transaction, `zxid(2, 7)`, is not in the leader's log. The histories have diverged, so the
+        // learner gets a snapshot.
         let other = part(zxid(1, 3), &[zxid(3, 1), zxid(3, 2)]);
         assert_eq!(other.plan(zxid(2, 7)), SyncPlan::Snapshot);
         assert_eq!(other.plan(zxid(2, 0)), SyncPlan::Diff { after: zxid(2, 0) });

@@ -365,8 +365,8 @@ impl Learner {
             out.push(LearnerEffect::SaveAcceptedEpoch(epoch).into());
             return;
         }
-        // The learner has already accepted this epoch, perhaps from another leader, so its acknowledgement must not
-        // count towards a quorum. If it counted for both leaders, each could obtain a quorum for the same epoch.
+        // This server accepted the same epoch earlier, perhaps from another leader. Send an acknowledgement that does
+        // not count towards the quorum, or else two leaders could both reach a quorum for this epoch.
         self.acknowledge_epoch(None, out);
     }
 
@@ -423,9 +423,9 @@ impl Learner {
         if last == wanted {
             self.stage = Stage::Syncing;
         } else {
-            // This server lacks the transaction that the leader asked it to truncate to, so reconnect and request the
-            // whole tree. Repeating the handshake cannot make this server count twice towards the epoch's quorum,
-            // because the leader does not count a learner that had accepted the epoch before connecting.
+            // The log does not contain the zxid that the leader sent in TRUNC, so reconnect and request a snapshot.
+            // This server will acknowledge the epoch a second time. That is safe, because only the first
+            // acknowledgement counts towards the leader's quorum.
             self.wants_snapshot = true;
             self.stage = Stage::Connecting;
             out.push(LearnerEffect::Connect(self.leader).into());
@@ -462,9 +462,9 @@ impl Learner {
 
     /// Accepts a proposal. Returns `false` if the proposal is a duplicate or out of order.
     fn proposal(&mut self, proposal: Proposal, out: &mut Effects) -> bool {
-        // Java leaders send two kinds of duplicate, and both are ignored. One is a transaction that is already in the
-        // tree. The other is a transaction with the same zxid as the previous one. This happens when a Java leader
-        // cannot decode a request: it logs a failed transaction but does not assign a new zxid.
+        // During synchronization, ignore the duplicates that Java leaders send: transactions that are already in the
+        // tree, and transactions that repeat the previous zxid. A Java leader repeats a zxid when it logs an error for
+        // a request that it could not decode.
         if self.stage == Stage::Syncing && (proposal.zxid <= self.history.last() || proposal.zxid == self.last) {
             return false;
         }
@@ -550,13 +550,12 @@ impl Learner {
         }
     }
 
-    /// Activates the configuration that the leader sent with `NEWLEADER`, if it is committed. Otherwise it is activated
-    /// later, when its commit arrives. Java ZooKeeper activates it at once in both cases.
+    /// Activates the configuration that the leader sent with `NEWLEADER`, if it is already committed. Unlike Java
+    /// ZooKeeper, leaves an uncommitted configuration inactive until its commit arrives.
     ///
-    /// The configuration's version is the zxid of the change, so the version shows whether the change is committed.
-    /// Changes from earlier epochs were committed along with the leader's history. A change from the current epoch is
-    /// compared with the last committed zxid. Looking for the change among the pending proposals would not work,
-    /// because observers never receive proposals.
+    /// A configuration's version is the zxid that proposed it. The configuration is committed if that zxid is from an
+    /// earlier epoch, or is no later than the last commit. Searching the pending proposals instead would fail on
+    /// observers, which receive no proposals.
     fn activate_leaders(&mut self, out: &mut Effects) {
         let Some(config) = self.leaders_config.take() else {
             return;
@@ -570,8 +569,8 @@ impl Learner {
         }
     }
 
-    /// Requests that the leader's configuration be saved. Call this before saving the leader's snapshot or epoch. As
-    /// soon as either is on disk, this server could win an election, and it must then know the right configuration.
+    /// Asks the driver to save the leader's configuration. Call this before saving the leader's snapshot or epoch.
+    /// Otherwise, after a crash, this server could win an election with the new data but an outdated configuration.
     fn see_leaders(&self, out: &mut Effects) {
         if let Some(config) = &self.leaders_config {
             out.push(RoleOutput::ConfigProposed(config.clone()));
@@ -603,13 +602,13 @@ impl Learner {
         }
     }
 
-    /// Appends the leader's history to the log, stopping before the first transaction whose epoch is later than the
-    /// saved `currentEpoch`.
+    /// Appends the leader's history to the log, up to the end of the epoch saved in `currentEpoch`.
     ///
-    /// `currentEpoch` must be correct after a crash at any point. If it is lower than the epoch of the last logged
-    /// transaction, a Java server refuses to start. If it is saved before all earlier transactions are durable, this
-    /// server could win an election against servers with more transactions. So the order is: make all earlier
-    /// transactions durable, save the new epoch, then log its first transaction.
+    /// To survive a crash at any point, each new epoch must be saved:
+    ///
+    /// - after all earlier transactions are durable, or this server could win an election against servers that have
+    ///   more transactions;
+    /// - before the epoch's first transaction is logged, or a Java server would refuse to start from these files.
     fn log_history(&mut self, out: &mut Effects) {
         self.stage = Stage::Logging;
         let (end, _) = self.next_part();
@@ -617,9 +616,9 @@ impl Learner {
         self.check_logged(out);
     }
 
-    /// Plans the next step in writing the leader's history to the log. Each step appends the transactions of one epoch,
-    /// then saves a new `currentEpoch`. Returns the last zxid to append and the epoch to save. The final step saves the
-    /// leader's epoch. Every earlier step saves the epoch of the transactions that come next.
+    /// The leader's history is written in steps, each of which logs one epoch's transactions and then advances
+    /// `currentEpoch`. Returns the last zxid to log in the next step, and the new `currentEpoch`: the epoch of the
+    /// following transaction, or the leader's epoch if no transactions remain.
     fn next_part(&self) -> (Zxid, Epoch) {
         let current = self.own.current_epoch;
         let index = self

@@ -13,9 +13,8 @@ use zebu_proto::{Sid, Zxid};
 pub struct Members {
     committed: Arc<QuorumConfig>,
     last_seen: Option<Arc<QuorumConfig>>,
-    /// A newer configuration that this server knows only from other servers' reports. It is kept so that this server
-    /// can follow a leader elected under it. This configuration plays no part in the quorum for decisions such as
-    /// committing a transaction.
+    /// A newer configuration that this server has only learned about from other servers. It lets this server follow a
+    /// leader elected under that configuration, but is not used to count quorums for decisions such as commits.
     reported: Option<Arc<QuorumConfig>>,
     /// Whether the membership can change.
     is_dynamic: bool,
@@ -109,12 +108,12 @@ impl Members {
             .collect()
     }
 
-    /// Forgets a configuration change whose transaction is missing from the log. `last` is the log's last zxid. Returns
-    /// whether a change was forgotten.
+    /// Discards the proposed configuration if its transaction is not in the log, which ends at zxid `last`. Returns
+    /// whether a configuration was discarded.
     ///
-    /// This cannot lose a committed change. A committed change is in the logs of a majority of voters, so a server that
-    /// lacks it cannot win an election. Java ZooKeeper never forgets a proposed change, and keeps requiring a quorum of
-    /// the proposed configuration. That can leave an ensemble without a leader.
+    /// Java ZooKeeper keeps requiring a quorum of such a configuration, which can leave the ensemble without a leader.
+    /// Discarding it is safe even if the change was committed: a majority of voters has then logged the change, so this
+    /// server cannot win an election without it.
     pub fn forget_unlogged(&mut self, last: Zxid) -> bool {
         self.has_unlogged(last) && self.last_seen.take().is_some()
     }
@@ -153,13 +152,16 @@ impl Members {
         self.last_seen.as_ref().unwrap_or(&self.committed)
     }
 
-    /// Returns whether this server should adopt a committed configuration that another server has reported. `version`
-    /// is the reported version, and `own` is the version stored in this server's tree.
+    /// Returns whether to adopt a committed configuration with the given `version`, reported by another server.
     ///
-    /// `version` must be newer than this server's committed configuration. That check alone is not enough: if a removed
-    /// server restarts with an unversioned configuration, even an obsolete version looks newer. The server could then
-    /// re-form the old ensemble with servers that never learned of its removal. So `version` must also be at least
-    /// `own`, unless `own` may still be uncommitted.
+    /// The reported version must be:
+    ///
+    /// - newer than this server's committed configuration, and
+    /// - no older than the version stored in this server's tree (`own`), unless that version may still be uncommitted.
+    ///
+    /// The check against the tree matters when a removed server restarts with an unversioned configuration file. Every
+    /// version then looks newer, so the server could adopt an obsolete configuration and revive the old ensemble with
+    /// servers that never learned of its removal.
     #[must_use]
     pub fn is_news(&self, version: ConfigVersion, own: ConfigVersion) -> bool {
         let is_own_pending = self.last_seen.as_ref().is_some_and(|seen| seen.version >= own);
@@ -199,9 +201,9 @@ impl Members {
         self.configs().all(|config| config.contains_quorum_where(&has))
     }
 
-    /// Like [`Members::all_quorums`], but lets one of two voters continue alone. In a two-voter configuration,
-    /// `survivor` counts as a quorum by itself if the other voter is gone. Use this only with the permission of the
-    /// oracle, which is the external tie-breaker.
+    /// Like [`Members::all_quorums`], but in a two-voter configuration, the server `survivor` is a quorum by itself if
+    /// the other voter is gone. Call this only if the oracle (the external tie-breaker) permits `survivor` to lead
+    /// alone.
     ///
     /// Source: `QuorumOracleMaj.containsQuorum`.
     pub(crate) fn all_quorums_for_survivor(
@@ -215,8 +217,8 @@ impl Members {
         })
     }
 
-    /// Returns whether `survivor` is the only one left of two voters, in either the committed or the proposed
-    /// configuration.
+    /// Returns whether the committed or the proposed configuration has exactly two voters: `survivor`, and a server for
+    /// which `is_gone` returns true.
     pub(crate) fn has_survivor(&self, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
         self.configs().any(|config| is_survivor(config, survivor, &is_gone))
     }
@@ -231,8 +233,7 @@ fn has_two_voters(config: &QuorumConfig) -> bool {
     !config.is_hierarchical() && config.participants().count() == 2
 }
 
-/// Returns whether `survivor` is the only voter left in a two-voter configuration. `is_gone` decides whether the other
-/// voter counts as lost.
+/// Returns whether `config` has two voters, one of which is `survivor`, and `is_gone` returns true for the other.
 fn is_survivor(config: &QuorumConfig, survivor: Sid, is_gone: impl Fn(Sid) -> bool) -> bool {
     let mut voters = config.participants().map(|(sid, _)| sid);
     has_two_voters(config) && config.is_participant(survivor) && voters.all(|sid| sid == survivor || is_gone(sid))
@@ -271,8 +272,8 @@ mod tests {
         Arc::new(config)
     }
 
-    /// Regression test for a bug found by the simulator. A server remembered a proposed configuration change, but had
-    /// never logged the change's transaction. The server kept requiring a quorum of the proposed configuration.
+    /// Regression test for a bug found by the simulator: a server kept requiring a quorum of a proposed configuration,
+    /// although the proposal had never reached its log.
     #[test]
     fn a_change_that_is_not_in_the_log_is_forgotten() {
         let mut members = Members::dynamic(config(&[1, 2], 5), Some(config(&[1, 3], 9)));
@@ -287,15 +288,16 @@ mod tests {
         assert!(!members.forget_unlogged(Zxid::ZERO));
     }
 
-    /// Found by the simulator: a server that had left the ensemble was restarted with an unversioned configuration. It
-    /// connected to a server that had missed the change, and the two re-formed the old ensemble.
+    /// Regression test for a bug found by the simulator. A server was removed from the ensemble and later restarted
+    /// with an unversioned configuration. Together with a server that had missed the removal, it revived the old
+    /// ensemble.
     #[test]
     fn configurations_older_than_the_local_data_are_ignored() {
         let members = Members::dynamic(config(&[1, 2, 3], 0), None);
         assert!(members.is_news(ConfigVersion(9), ConfigVersion(9)));
         assert!(!members.is_news(ConfigVersion(8), ConfigVersion(9)));
-        // If version 9 is only proposed, it may never be committed. The server then adopts version 8, which is older
-        // but known to be committed.
+        // If the server's own configuration (version 9) is only a proposal, it may never be committed. The server must
+        // then accept a committed configuration even if it is older (version 8).
         let members = Members::dynamic(config(&[1, 2, 3], 0), Some(config(&[1, 4], 9)));
         assert!(members.is_news(ConfigVersion(8), ConfigVersion(9)));
     }

@@ -1,7 +1,7 @@
 //! Detects revoked certificates, either with revocation lists (CRLs) or by asking OCSP responders.
 //!
-//! As in Java ZooKeeper with `crl=true`, a certificate is refused unless a valid revocation list from its issuer shows
-//! that it is not revoked. The lists are read from a file, or downloaded from the distribution points named in
+//! As in Java ZooKeeper with `crl=true`, a certificate is accepted only if its issuer has a valid revocation list and
+//! the certificate is not on it. The lists are read from a file, or downloaded from the URLs (distribution points) in
 //! certificates.
 
 mod fetch;
@@ -76,8 +76,8 @@ impl List {
         Ok(lists.into_iter().map(Arc::new).collect())
     }
 
-    /// Parses one or more PEM revocation lists, or a single DER one. A list that names one of `authorities` as its
-    /// issuer must be signed by a CA with that name. On failure, returns the reason.
+    /// Parses one or more revocation lists in PEM format, or a single list in DER format. Also verifies the signature
+    /// of each list whose issuer is among `authorities`. On failure, returns the reason.
     fn parse(bytes: &[u8], authorities: &[CertificateDer<'_>]) -> Result<Vec<Self>, String> {
         const SEQUENCE: u8 = 0x30;
         if bytes.first() == Some(&SEQUENCE) {

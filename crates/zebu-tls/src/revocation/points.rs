@@ -1,8 +1,8 @@
 //! Distribution points: the URLs in certificates from which revocation lists can be downloaded.
 //!
-//! Handshakes never wait for a download. Distribution points named in our own certificates or in trusted CA
-//! certificates are known at startup. If a peer's certificate names a new one, the peer is refused until that list has
-//! been downloaded.
+//! The URLs in this server's own certificates and in trusted CA certificates are known at startup. If a peer's
+//! certificate has a new URL, the peer is rejected until that list has been downloaded, because handshakes never wait
+//! for a download.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -144,8 +144,8 @@ impl Points {
         let list = answer.and_then(|answer| match answer {
             Answer::Unchanged => Ok(None),
             Answer::List { bytes, last_modified } => {
-                // Copy the CA certificates instead of holding their lock. Parsing a long revocation list takes time,
-                // and handshakes need the same lock.
+                // Clone the CA certificates so that the lock is released before parsing. Otherwise, parsing a long
+                // revocation list would block handshakes.
                 let authorities = self.authorities.lock().clone();
                 let lists = List::parse(&bytes, &authorities)?;
                 Ok(lists.into_iter().next().map(|list| (list, last_modified)))

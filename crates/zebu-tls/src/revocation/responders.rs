@@ -32,7 +32,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// `id-ad-ocsp`: identifies the OCSP responder URL in a certificate.
 const OCSP: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.48.1");
 
-/// Reason for refusing a certificate, worded for the log.
+/// Why a certificate failed the OCSP check, with a message for the log.
 #[derive(Debug)]
 pub(crate) enum Unconfirmed {
     /// The certificate was revoked.
@@ -49,8 +49,8 @@ pub(crate) struct Responders {
 
 #[derive(Debug, Default)]
 struct Statuses {
-    /// The newer of the cache's two generations. Each generation holds at most half of [`CERTIFICATES_MAX`] entries.
-    /// When this one fills up, it replaces the older generation, `earlier`, and a new one is started.
+    /// The most recent cache entries, up to half of [`CERTIFICATES_MAX`]. When this map is full, its entries move to
+    /// the `earlier` map, whose previous entries are evicted.
     recent: HashMap<Question, Arc<Known>>,
     earlier: HashMap<Question, Arc<Known>>,
 }
@@ -103,8 +103,8 @@ impl Responders {
                 Err(failure) => undecided.push(failure.to_string()),
             }
         }
-        // If several requests failed, report the error that sorts first. The message must be the same for every
-        // handshake, because the logging code recognizes repeated refusals by their text.
+        // If several requests failed, report the alphabetically first error, so that every handshake produces the same
+        // message. The logging code detects repeated rejections by comparing their text.
         match undecided.into_iter().min() {
             Some(reason) => Err(Unconfirmed::Undecided(reason)),
             None => Ok(()),
@@ -165,8 +165,8 @@ impl Memory {
     fn receive(&mut self, answer: Result<Status, String>, now: Duration) {
         match answer {
             Ok(status) => {
-                // Keep the newer response. An attacker on the network could replay an old one, whose signature is still
-                // valid.
+                // Ignore a response that is older than the cached one, unless the cached one has expired. An attacker
+                // on the network could be replaying an old response, whose signature is still valid.
                 if self
                     .status
                     .is_none_or(|old| old.issued <= status.issued || old.has_expired(now))
@@ -178,8 +178,8 @@ impl Memory {
             Err(reason) => {
                 self.status = self.status.filter(|old| !old.has_expired(now));
                 self.failure = reason;
-                // An unresponsive responder delays connections, so retry less often while a cached response is still
-                // usable.
+                // Retry less often if the cached response is still usable, because each request to a responder that is
+                // down delays handshakes.
                 let pause = if self.status.is_some() { REFRESH } else { RETRY };
                 self.due = Some(Instant::now() + pause);
             }

@@ -1,6 +1,7 @@
-//! RSA signatures with SHA-1. As in Java ZooKeeper, they are accepted on OCSP responses and revocation lists, because
-//! some CAs sign these with SHA-1, and their certificates could not otherwise be checked for revocation. They are not
-//! accepted on certificates.
+//! Verifies RSA signatures that use SHA-1.
+//!
+//! As in Java ZooKeeper, SHA-1 is accepted on OCSP responses and revocation lists, but not on certificates. Some CAs
+//! still sign their revocation data with SHA-1, so rejecting it would make revocation checks impossible for those CAs.
 
 use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, UnparsedPublicKey};
 use der::Decode;
@@ -38,8 +39,8 @@ impl SignatureVerificationAlgorithm for RsaSha1 {
 
 /// Returns whether a certificate is signed with RSA and SHA-1, or cannot be read.
 pub(crate) fn is_signed_with_sha_1(certificate: &CertificateDer<'_>) -> bool {
-    // `Signed` represents a signed OCSP response. A certificate has the same outer structure, so the type can parse
-    // that too.
+    // Reuse the OCSP response parser, `Signed`, because a certificate has the same outer structure: content, algorithm
+    // and signature.
     Signed::from_der(certificate).map_or(true, |signed| signed.algorithm.value() == ID.as_ref())
 }
 
@@ -78,8 +79,8 @@ mod tests {
     fn answers_and_lists_may_be_signed_with_sha_1() {
         let authority = certificate(include_str!("../../testdata/sha-1/authority.pem"));
         assert_eq!(read(ANSWER, &authority), Ok(Standing::Good));
-        // Tamper with the certificate's status (`CertStatus`) in the response. To locate the status, search for its
-        // bytes followed by the DER tag of the next field, a date.
+        // Tamper with the signed response by changing the certificate's status from "good" (0x80) to "unknown" (0x82).
+        // The search pattern includes the DER tag of the next field (0x18) to avoid false matches.
         let changed = replace(ANSWER, &[0x80, 0, 0x18], &[0x82, 0, 0x18]);
         let stranger = "the answer is not signed by the certificate's authority or on its behalf";
         assert_eq!(read(&changed, &authority), Err(stranger.to_owned()));

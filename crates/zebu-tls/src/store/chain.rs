@@ -13,7 +13,7 @@ use zebu_proto::Secret;
 use super::{Contents, KeyForm, KeyMaterial, Problem, SealedKey};
 use crate::validity::{Lifetime, Validity};
 
-/// Maximum length of the certificate chain sent to peers. OpenSSL and the JDK refuse longer chains.
+/// Maximum length of the certificate chain sent to peers. OpenSSL and the JDK reject longer chains.
 const CHAIN_LENGTH_MAX: usize = 10;
 
 /// A private key and its certificate.

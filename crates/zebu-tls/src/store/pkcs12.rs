@@ -71,8 +71,8 @@ const UNSUPPORTED: Problem = Problem::Unsupported {
 
 fn problem(error: &Error, password: &Secret) -> Problem {
     match error {
-        // The library has no error variant for this kind of unsupported algorithm. Only the message text identifies the
-        // case.
+        // The library reports some unsupported algorithms as a generic `Pkcs5Error`, so recognize them by the message
+        // text.
         Error::Pkcs5Error(text) if text.contains("unsupported") => UNSUPPORTED,
         // If the file has no checksum, the only sign of a wrong password is that the decrypted content is invalid.
         Error::MacError(_) | Error::UnpadError | Error::Pkcs5Error(_) | Error::InvalidPrivateKey => {

@@ -15,7 +15,7 @@ fn chain(name: &str, password: &str) -> Vec<String> {
     }
 }
 
-/// Tries to load a key that should be refused. Returns the error message without the file path.
+/// Loads a key store that is expected to be rejected, and returns the error message without the file path.
 fn refusal(store: &StoreFile) -> String {
     let error = store.load_key().unwrap_err();
     assert!(error.to_string().starts_with(&format!("{}: ", error.path.display())));
@@ -217,7 +217,7 @@ fn truncated_stores_are_named() {
     for name in ["keytool.p12", "openssl.p12", "keytool.jks", "any-order.pem"] {
         let bytes = fs::read(path(name)).unwrap();
         for length in [bytes.len() - 1, bytes.len() / 2, bytes.len() / 3] {
-            // Cut more from the PEM file, because it would still be valid if it lost only its final line break.
+            // Remove 20 extra bytes from the PEM file, which would still be valid without its final line break.
             let length = if name == "any-order.pem" { length - 20 } else { length };
             let cut = folder.path().join(name);
             fs::write(&cut, &bytes[..length]).unwrap();
@@ -244,7 +244,7 @@ fn other_files_are_refused_by_name() {
         text.starts_with("the file is not a key store in PKCS12 format"),
         "{text}"
     );
-    // The start of a BCFKS store: an outer and an inner sequence.
+    // A BCFKS key store is recognized by the two nested DER sequences at its start.
     let text = refusal_of("server.bcfks", &[0x30, 0x82, 1, 0, 0x30, 0x81, 0x90, 6, 9]);
     assert!(
         text.starts_with("the format BCFKS is not supported") && text.contains("keytool"),

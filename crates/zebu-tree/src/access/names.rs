@@ -2,7 +2,8 @@
 
 /// Characters that must be escaped in an attribute value of a distinguished name.
 const ESCAPED: &str = ",+<>;\"";
-/// Characters that may follow a backslash, in addition to pairs of hexadecimal digits.
+/// Characters that can be escaped with a backslash in a distinguished name. A backslash may also be followed by two
+/// hexadecimal digits.
 const ESCAPABLE: &str = ",=\n+<>#;\\\" ";
 /// Attribute types that Java knows by name.
 const TYPES: [&str; 21] = [
@@ -39,10 +40,10 @@ pub(super) fn is_principal(name: &str) -> bool {
     parts.matches('/').count() <= 1 && !realm.contains(['/', '@'])
 }
 
-/// Returns whether `name` is a certificate subject that is valid in an `x509` ACL entry.
+/// Returns whether `name` is a valid certificate subject for an `x509` ACL entry. As in Java, non-canonical spellings
+/// are accepted, although they never match a client.
 ///
-/// Source: `javax.security.auth.x500.X500Principal`. Java also accepts some spellings that it never produces itself.
-/// They are valid here too, but match no client.
+/// Source: `javax.security.auth.x500.X500Principal`.
 pub(super) fn is_distinguished_name(name: &str) -> bool {
     let mut rest = name;
     while !rest.is_empty() {

@@ -12,7 +12,7 @@ use zebu_proto::{SessionId, Zxid};
 
 use crate::hash::SeededMap;
 
-/// A map from paths to pending states of type `S`. Changes are numbered in the order in which they are made.
+/// A map from node paths to their pending states, of type `S`. Each change to the map gets a sequence number.
 pub(super) struct Records<S> {
     table: HashTable<Record<S>>,
     hash: FixedState,
@@ -30,7 +30,7 @@ pub(super) struct Records<S> {
 /// The state of a node after the last prepared transaction that changes it.
 pub(super) struct Record<S> {
     pub(super) path: Box<str>,
-    /// The number of the change that produced `state`.
+    /// Sequence number of the change that produced `state`.
     number: u64,
     pub(super) state: S,
 }
@@ -42,7 +42,8 @@ struct Change {
     hash: u64,
     /// The session that owns the node, if the node is ephemeral.
     owner: Option<SessionId>,
-    /// Whether a later change has overwritten the node's record. If so, applying this change needs no table lookup.
+    /// Whether a later change to the same node has superseded this one. If so, there is no record to remove from the
+    /// table when this change is applied.
     is_overwritten: bool,
 }
 
@@ -51,7 +52,7 @@ struct Undo<S> {
     number: u64,
     /// Hash of the path.
     hash: u64,
-    /// The number and state that the change overwrote. `None` if the node had no record.
+    /// The record's sequence number and state before this change. `None` if the node had no record.
     before: Option<(u64, S)>,
 }
 
@@ -75,8 +76,8 @@ impl<S> Records<S> {
         self.table.iter()
     }
 
-    /// Returns the records of all nodes that a pending change assigns to `session`. The result may also contain
-    /// duplicates and other nodes, so the caller must check each record's owner.
+    /// Returns the records of the pending ephemeral nodes owned by `session`. The result may contain duplicates and
+    /// false positives, so the caller must check each record's owner.
     pub(super) fn possibly_owned_by(&self, session: SessionId) -> impl Iterator<Item = &Record<S>> {
         let hashes = self.owned.get(&session).into_iter().flatten();
         hashes.flat_map(|hash| self.table.iter_hash(*hash))
@@ -152,15 +153,15 @@ impl<S> Records<S> {
         self.undo.clear();
     }
 
-    /// Undoes the changes of the current request. They stay in the `changes` queue, which is harmless because no record
-    /// has their numbers anymore.
+    /// Undoes the changes of the current request. Their entries stay in the `changes` queue, but have no effect because
+    /// no record refers to them.
     pub(super) fn rollback(&mut self) {
         while let Some(Undo { number, hash, before }) = self.undo.pop() {
             let Ok(entry) = self.table.find_entry(hash, |record| record.number == number) else {
                 continue;
             };
-            // Restore the overwritten change, unless it has been applied in the meantime. In that case, the tree
-            // already has the right state.
+            // Put back the node's previous pending state. If that state has since been applied to the tree, just remove
+            // the record.
             if let Some((number, state)) = before.filter(|(number, _)| *number >= self.first) {
                 let record = entry.into_mut();
                 (record.number, record.state) = (number, state);

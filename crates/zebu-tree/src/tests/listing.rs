@@ -58,8 +58,8 @@ fn long_list_shows_one_state_despite_changes_while_it_is_read() {
     assert_eq!(names(&listing).len(), 6667);
 }
 
-/// A writer that only counts bytes. `of_tree` counts buffers that are shared with the tree and so need no extra memory.
-/// `others` counts all other bytes.
+/// A writer that counts bytes instead of storing them. Buffers shared with the tree need no extra memory, so they are
+/// counted separately, in the `of_tree` field.
 #[derive(Default)]
 struct Measured {
     of_tree: usize,
@@ -80,8 +80,8 @@ impl Write for Measured {
     }
 }
 
-/// An encoded child list counts towards the memory use of every reply that contains it, even if the replies share one
-/// copy. Node data does not count, because the tree keeps that data in memory anyway.
+/// An encoded child list must count towards the memory use of each reply that contains it, even if replies share it.
+/// Unlike node data, which the tree holds anyway, the list stays in memory only for the replies.
 #[test]
 fn long_list_does_not_count_as_data_of_the_tree() {
     let mut bench = Bench::new(Settings::default());

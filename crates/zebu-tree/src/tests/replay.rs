@@ -52,8 +52,8 @@ fn replayed_delete_of_a_recreated_node_counts_its_descendants() {
     assert_eq!(bench.tree.digest(), digest);
 }
 
-/// Like Java's `DataTree.updateQuotaForPath`, the server records usage even if the path that the quota applies to does
-/// not exist.
+/// A quota's usage must be recorded even if the quota is on a path that does not exist, as in Java's
+/// `DataTree.updateQuotaForPath`.
 #[test]
 fn quota_of_a_missing_path_starts_at_zero() {
     let mut bench = Bench::new(Settings::default());
@@ -63,9 +63,9 @@ fn quota_of_a_missing_path_starts_at_zero() {
     assert_eq!(usage(&bench.tree, "/q"), (1, 4));
 }
 
-/// Deleting an unrelated `zookeeper_limits` node must not remove a quota. Java ZooKeeper gets this wrong for paths that
-/// begin with `/zookeeper`. It strips the first 16 characters (the length of `/zookeeper/quota`) from the parent's
-/// path, and removes the quota on the remaining path.
+/// Deleting a `zookeeper_limits` node outside `/zookeeper/quota` must not remove a quota. Java ZooKeeper checks only
+/// that the path begins with `/zookeeper`, and then strips 16 characters. It therefore mistakes
+/// `/zookeeper_elses/q/zookeeper_limits` for the quota on `/q`.
 #[test]
 fn only_deleting_limits_below_quota_ends_a_quota() {
     let mut bench = Bench::new(Settings::default());
@@ -89,8 +89,8 @@ fn nodes_that_stop_java_servers_are_neither_created_nor_deleted() {
     let path = "/zookeeper/zookeeper_limits";
     let refused = error(ErrorCode::BadArguments);
     assert_eq!(bench.run(&create(path, CreateMode::Persistent)), refused);
-    // Forge the transaction that a Java leader would have produced, because Java accepts this create. Zebu must then
-    // refuse to delete the node, since the delete would crash all Java servers.
+    // A Java leader would accept this create, so build its transaction manually. Once the node exists, zebu must refuse
+    // to delete it, because the delete would crash all Java servers.
     let mut made = bench.prepare(&create("/zookeeper/other", CreateMode::Persistent));
     if let Txn::Create(txn) = &mut made.txn {
         txn.path = path.into();
@@ -112,9 +112,9 @@ fn usage_of_a_quota_stays_readable_for_java() {
     assert_eq!(data(&bench, &stats), b"count=-1,bytes=-1");
 }
 
-/// As in Java ZooKeeper, the root's usage is computed once, when its `zookeeper_stats` node is created, and is never
-/// updated. The root cannot have limits: zebu refuses to create its `zookeeper_limits` node, because that node crashes
-/// Java servers.
+/// As in Java ZooKeeper, quota usage for the root is computed when `/zookeeper/quota/zookeeper_stats` is created, and
+/// never updated afterwards. Setting limits on the root must fail, because `/zookeeper/quota/zookeeper_limits` would
+/// crash Java servers.
 #[test]
 fn usage_of_the_root_is_counted_when_its_node_is_created() {
     let mut bench = Bench::new(Settings::default());
@@ -146,8 +146,8 @@ fn usage_node_written_by_a_client_is_shortened() {
     assert_eq!(stats.data().as_bytes(), b"count=7,bytes=-9223372036854775808");
 }
 
-/// Regression test: creating a `zookeeper_stats` node always recounted the whole subtree, which took 10 ms for 100,000
-/// nodes.
+/// Subtree sizes are cached, and must stay correct as the tree changes. Without the cache, each creation of a
+/// `zookeeper_stats` node recounted the whole subtree, which took 10 ms for 100,000 nodes.
 #[test]
 fn cached_subtree_sizes_follow_changes() {
     let mut bench = Bench::new(Settings::default());
@@ -192,8 +192,8 @@ fn name_that_begins_like_quota_is_not_a_quota() {
     assert_eq!(stats.data().as_bytes(), b"data");
 }
 
-/// Replaying an ephemeral node's creation and its session's close must not lose a node that was later created at the
-/// same path. In this test, the close-session transaction does not list the session's nodes.
+/// An ephemeral node is created, its session closes, and a new node is created at the same path. Replaying these
+/// transactions must not lose the new node, even if the close-session transaction does not list the nodes to delete.
 #[test]
 fn create_replayed_onto_a_recreated_node_resets_it() {
     let mut bench = Bench::new(Settings {
@@ -274,8 +274,8 @@ fn node_whose_acl_is_missing_from_the_snapshot_is_closed_until_the_log_sets_the_
     }
 }
 
-/// Ephemeral nodes normally have no children. However, server settings determine how a node's type is decoded. After a
-/// change of settings, a node that already has children can be treated as ephemeral.
+/// Closing a session must also delete any children of its ephemeral nodes. Such children can exist after a change of
+/// settings: if `extendedTypesEnabled` is turned off, a TTL node with children is treated as ephemeral.
 #[test]
 fn closing_a_session_deletes_everything_below_its_nodes_on_all_servers() {
     for close_session_txn in [true, false] {

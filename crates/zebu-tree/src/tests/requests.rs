@@ -26,9 +26,8 @@ fn with_ttl_nodes() -> Settings {
     }
 }
 
-/// Applying a transaction must remove all its records from the hash table in `Pending`. A large multi has one record
-/// per changed node, all with the same zxid. Some of these collide in the table, so `Pending` must compare the full
-/// path hash as well as the zxid to remove the right one.
+/// Applying a transaction must remove all its records from the hash table in `Pending`. The test uses large multis to
+/// provoke hash collisions between records with the same zxid, where the wrong record could be removed.
 #[test]
 fn nothing_is_pending_after_the_last_transaction_is_applied() {
     let mut bench = Bench::new(Settings::default());
@@ -57,8 +56,8 @@ fn late_rollback_does_not_restore_records_applied_meanwhile() {
     bench.run(&create("/a", CreateMode::Persistent));
 }
 
-/// The ACL is checked on every request for the node, so a linear scan of 10,000 entries would cost milliseconds each
-/// time.
+/// A multi that checks a 10,000-entry ACL 20,000 times must finish quickly. Without an index, each check would scan the
+/// whole ACL and take milliseconds.
 #[test]
 fn long_acl_can_be_checked_as_often_as_a_request_can_name_it() {
     let mut bench = Bench::new(Settings::default());
@@ -224,8 +223,8 @@ fn counter_of_children_stays_at_its_maximum() {
     create_txn.parent_cversion = i32::MAX;
     bench.tree.apply(&record, &mut ());
     bench.pending = Pending::new(&bench.tree);
-    // The first create succeeds, because the name with the maximum sequence number is still free. The second gets the
-    // same name, so it fails.
+    // The parent's sequence counter is stuck at its maximum, so both creates generate the same name. Only the first
+    // succeeds.
     let last = bench.prepare(&create("/p/n", CreateMode::PersistentSequential));
     let next = bench.prepare(&create("/p/n", CreateMode::PersistentSequential));
     assert_eq!(
@@ -332,7 +331,9 @@ fn container_replaced_by_an_ordinary_node_stays() {
     assert_eq!(bench.apply(&refused), error(ErrorCode::BadVersion));
 }
 
-/// Tests the rules from Java's `Op.Create.getOpcode` and from both variants of `Op.create`.
+/// Inside a multi, the type of a new node must be derived from the opcode and flags as in Java ZooKeeper.
+///
+/// Source: `Op.Create.getOpcode`, both overloads of `Op.create`.
 #[test]
 fn flags_determine_the_kind_of_node_inside_a_multi() {
     for (op, mode, ttl_ms, expected) in [

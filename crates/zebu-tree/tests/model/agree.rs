@@ -33,7 +33,7 @@ pub(crate) struct Pair {
     in_flight: VecDeque<(TxnRecord, u64)>,
     pub(crate) zxid: Zxid,
     time: WallMillis,
-    /// The sessions, each with a flag that is true while the server accepts its requests.
+    /// The id of each session, and whether the server still accepts requests from that session.
     sessions: Vec<(SessionId, bool)>,
     quotas: QuotaNodes,
 }

@@ -80,7 +80,7 @@ pub(crate) enum QuotaNodes {
     Free,
 }
 
-/// Returns requests that create the node `limited` and the three nodes that define its quota.
+/// Returns requests that create a node at the given path, plus the three nodes that put a quota on it.
 pub(crate) fn quota(limited: &str) -> [Request<'static>; 4] {
     let node = |path: String, data| {
         Request::Create(CreateRequest {

@@ -154,7 +154,8 @@ fn restored_tree_matches_the_snapshot() {
                 None => assert_eq!(node.stored.cversion, wanted, "{path}"),
             }
         }
-        // An ephemeral node survives the restore if all its ancestors do, unless a snapshot node replaces it.
+        // An ephemeral node must survive the restore unless one of its ancestors is deleted or the snapshot has a node
+        // at the same path.
         let is_same = |path: &str| {
             let owner = |node: &NodeDump| settings.owner_rules.owner(node.stored.ephemeral_owner);
             matches!((old.get(path), new.get(path)), (Some(old), Some(new)) if owner(old) == owner(new))

@@ -406,9 +406,8 @@ fn next(version: i32) -> i32 {
     if version == -2 { 0 } else { version.wrapping_add(1) }
 }
 
-/// Returns whether creating or deleting this node would crash Java servers. Java finds the path that a
-/// `zookeeper_limits` node applies to by removing 16 characters (`/zookeeper/quota`) from the start of the parent's
-/// path. It crashes if the remainder contains no slash.
+/// Returns whether creating or deleting this node would crash Java servers. Java assumes that a `zookeeper_limits` node
+/// is under `/zookeeper/quota`, strips those 16 characters from the parent's path, and crashes if no slash remains.
 fn ends_java(path: &str) -> bool {
     let parent = parent_of(path);
     let is_limits = path.ends_with("/zookeeper_limits") && path.starts_with("/zookeeper");

@@ -44,7 +44,7 @@ const fn says(state: PeerState, vote: Vote, round: i64) -> Notification {
     }
 }
 
-/// Returns server 1, looking for a leader in round 1, with 50 as its last zxid.
+/// Starts an election on server 1, whose last zxid is 50, and returns its state in round 1.
 fn looking() -> Election {
     let mut election = Election::new(Sid(1), members(), ElectionTimes::default(), standing(50));
     let mut out = Vec::new();
@@ -143,9 +143,9 @@ fn servers_without_a_vote_are_answered_but_not_counted() {
     assert_eq!(out, vec![]);
 }
 
-/// Regression test for a deadlock found by the simulator. Server 4 was added as a voter by a configuration change that
-/// may not have been committed. It had the longest history, so some servers voted for it. Those that had not seen the
-/// change rejected these votes, and no leader was ever elected.
+/// Regression test for a deadlock found by the simulator. A possibly uncommitted configuration change added server 4,
+/// which had the longest history. Servers that knew of the change voted for server 4, while the rest ignored those
+/// votes, so no leader was ever elected.
 #[test]
 fn a_voter_of_an_uncommitted_change_can_be_elected() {
     let mut next = QuorumConfig::clone(members().committed());
@@ -171,9 +171,9 @@ fn a_voter_of_an_uncommitted_change_can_be_elected() {
     assert!(out.iter().any(|outgoing| outgoing.to == Sid(4)), "it is told");
 }
 
-/// A leader proposed a new configuration and then failed. Only server 1 knows about the proposal, and the others have
-/// elected a leader without it. Server 1 must be able to join that leader. In Java ZooKeeper it never would, because it
-/// would keep waiting for a quorum of the proposed configuration.
+/// Only server 1 received a configuration proposal before the old leader failed, and the other servers have since
+/// elected a new leader. Server 1 must be able to join that leader. A Java server would instead wait forever for a
+/// quorum of the proposed configuration.
 #[test]
 fn a_change_unknown_to_others_does_not_keep_a_server_from_the_leader() {
     let mut next = QuorumConfig::default();
@@ -245,8 +245,8 @@ fn observers_are_asked_when_the_voters_do_not_elect_a_leader() {
     }
 }
 
-/// Found by the simulator: a server with a wiped disk elected itself without a quorum, because servers with an outdated
-/// configuration had reported it as the only voter.
+/// Regression test for a bug found by the simulator. A server with a wiped disk received an outdated configuration in
+/// which it was the only voter, and elected itself.
 #[test]
 fn a_server_without_its_history_does_not_elect_itself() {
     let mut alone = QuorumConfig::default();
@@ -293,7 +293,7 @@ fn an_observer_proposes_nobody_and_finds_the_leader() {
     assert_eq!(election.state(), PeerState::Observing);
 }
 
-/// Nobody announces the end of an election, so a server that takes no part in it has to keep asking who the leader is.
+/// Servers that cannot vote are not notified when an election ends, so they must poll for the leader.
 #[test]
 fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second() {
     let observer = Standing {
@@ -314,7 +314,8 @@ fn an_observer_and_a_server_without_its_history_ask_for_the_leader_every_second(
     }
 }
 
-/// Servers 2 and 3 still follow server 1, which has restarted.
+/// The leader, server 1, restarts while servers 2 and 3 are still following it. It may resume leading only if it has
+/// lost no transactions.
 #[test]
 fn former_followers_make_a_server_lead_only_if_it_has_the_history_they_voted_for() {
     let decision = |standing: Standing| {
@@ -340,7 +341,7 @@ fn former_followers_make_a_server_lead_only_if_it_has_the_history_they_voted_for
     assert_eq!(decision(in_epoch(2, NO_HISTORY.0)), None, "partly refilled");
 }
 
-/// Server 3's disk is nearly full, so it votes for server 1, which has the same history.
+/// A server that prefers not to lead (server 3) must vote for an equally up-to-date server, even one with a lower id.
 #[test]
 fn server_that_yields_votes_for_any_other_server_with_its_history() {
     let yielding = Standing {

@@ -123,9 +123,9 @@ impl Leader {
             let Some(proposal) = self.outstanding.pop_front() else {
                 break;
             };
-            // A Java follower expects replies in request order, so answer the sync before committing later proposals.
-            // There is no need to wait for a ping: a quorum has just acknowledged a later proposal, which confirms that
-            // this server is still the leader.
+            // Complete earlier `sync` requests before committing this proposal, because Java followers expect replies
+            // in request order. They need not wait for ping replies: the quorum that acknowledged this proposal has
+            // just confirmed that this server is still the leader.
             while let Some(sync) = self.syncs.front().filter(|sync| sync.last_proposed < zxid) {
                 out.push(LeaderEffect::Synced(sync.id).into());
                 self.syncs.pop_front();
@@ -278,8 +278,8 @@ impl Learner {
         self.acked = self.acked.max(zxid);
         self.unacked = match self.unacked {
             Some([_, newest]) if newest.0 <= zxid => None,
-            // Send times are stored only for the oldest and the newest unacknowledged proposal. The oldest has now been
-            // acknowledged, so treat all remaining proposals as if they had been sent at the same time as the newest.
+            // The oldest proposal has been acknowledged, so the timeout must now run from a later proposal. Use the
+            // newest, because the send times of the proposals in between are not stored.
             Some([oldest, newest]) if oldest.0 <= zxid => Some([newest; 2]),
             unacked => unacked,
         };

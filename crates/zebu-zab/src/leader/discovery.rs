@@ -7,17 +7,18 @@ use crate::history::NO_HISTORY;
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
-/// When a new leader chooses its epoch, it ignores configurations from epochs above this limit. Such an epoch can only
-/// come from an operator error, such as a wrong version in a file name: even with an election every second, reaching
-/// the limit would take 34 years.
+/// Highest plausible epoch in a configuration version. A new leader ignores higher ones when choosing its epoch.
+///
+/// Even with an election every second, it would take 34 years to get this far. A higher epoch must therefore be an
+/// operator error, such as a mistyped version in a file name.
 const CONFIG_EPOCH_MAX: Epoch = Epoch(1 << 30);
 
-/// Returns the lowest epoch that a new leader may use. It is higher than `accepted`, the last epoch that the leader
-/// accepted. It is also higher than the epoch in which any known configuration was created.
+/// Returns the lowest epoch that a new leader may use: one that is higher than both its last accepted epoch and the
+/// epoch of every known configuration.
 ///
-/// The second rule matters after a restore from backup or a wipe of the data directories, when the configuration files
-/// can be newer than the data. A configuration's version is the zxid of the transaction that created it. A change made
-/// in a lower epoch would therefore get a lower version, and servers would ignore it.
+/// Configuration files can be from a later epoch than the data if the data was wiped or restored from a backup. The
+/// leader must skip past that epoch, because a configuration's version is the zxid that created it. Otherwise, the next
+/// configuration would get a lower version than the current one, and servers would ignore it.
 pub(super) fn first_epoch(accepted: Epoch, members: &Members) -> Epoch {
     let epochs = members.known().map(|config| Zxid(config.version.0).epoch());
     let highest = epochs
@@ -109,13 +110,12 @@ impl Leader {
         members.all_quorums(|sid| members.is_voter(sid) && !self.elsewhere.contains(&sid))
     }
 
-    /// Returns whether this leader is established and the voter `sid` may have data from a later epoch. In that case,
-    /// the leader rejects the voter but keeps leading. If the leader stepped down, the voter could win the next
-    /// election and overwrite committed transactions.
+    /// Returns whether to keep leading after rejecting the voter `sid`, which has accepted a later epoch. True if this
+    /// leader is established and the voter may also have data from a later epoch.
     ///
-    /// The later epoch has two possible explanations. If a newer leader exists, continuing to lead is harmless, because
-    /// this leader will soon lose its quorum anyway. If the other servers were wiped or restored from a backup,
-    /// continuing to lead keeps the voter from bringing the discarded data back.
+    /// That data may be left over from before the other servers were wiped or restored from a backup. If this leader
+    /// stepped down, the voter could win the election and overwrite committed transactions. If the data comes from a
+    /// newer leader instead, continuing is harmless, because this leader will soon lose its quorum anyway.
     fn must_keep_out(&self, sid: Sid) -> bool {
         let is_older = |epoch: &i64| *epoch <= i64::from(self.epoch.0);
         self.phase == Phase::Broadcast && !self.histories.get(&sid).is_some_and(is_older)
@@ -212,10 +212,13 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// Normally this server steps down so that the voter can be elected instead. But a zero-weight voter cannot lead,
-    /// so a new election would change nothing. And a voter that appears only in an uncommitted configuration may hold
-    /// transactions that can no longer be committed. In these two cases, this server steps down only if it cannot form
-    /// a quorum without the voters that have longer histories.
+    /// Normally it must, so that the voter can be elected instead. There are two exceptions:
+    ///
+    /// - The voter has weight 0, so it could not win a new election.
+    /// - The voter is only in an uncommitted configuration, so it may hold transactions that can no longer be
+    ///   committed.
+    ///
+    /// Even then, this server must step down if it cannot form a quorum without the voters that are ahead of it.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
         sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))

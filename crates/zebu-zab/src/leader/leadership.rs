@@ -86,7 +86,7 @@ impl Leader {
         }
     }
 
-    /// Returns whether a quorum has answered this ping round or a later one.
+    /// Returns whether a quorum has replied to the given ping round or a later one.
     fn has_answered(&self, round: u64) -> bool {
         let follows = self.count(|learner| learner.is_synced() && learner.answered_round >= round);
         self.has_quorums(|sid| follows.contains(&sid))
@@ -173,10 +173,12 @@ impl Leader {
             self.close(id, why, out);
         }
         if self.phase == Phase::Broadcast && !self.is_retired {
-            // Step down if too few followers remain for a quorum. As in Java's `Leader.lead`, followers that are still
-            // synchronizing count too, because stepping down would disconnect clients and restart snapshot transfers.
-            // Counting them is safe: no other server can get a quorum while they follow this leader. The drawback is
-            // that commits may be delayed until a failed follower times out.
+            // Step down if too few followers remain for a quorum.
+            //
+            // As in Java's `Leader.lead`, also count followers that are still synchronizing. This avoids a needless
+            // election, which would disconnect clients and restart snapshot transfers. It is safe, because those
+            // followers cannot support another leader at the same time. However, if one of them has failed, commits may
+            // stall until it times out.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
                 return self.resign("too few followers are left for a quorum", out);

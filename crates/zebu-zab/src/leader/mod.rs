@@ -64,8 +64,8 @@ pub enum LeaderEffect {
     SaveCurrentEpoch(Epoch),
     /// Send a message to a learner.
     Send(LearnerId, LeaderMessage<Bytes>),
-    /// Send one message to several learners, whose ids are in ascending order. With many observers, this is much
-    /// cheaper than one `Send` per learner, because each `Send` would need its own reference to the transaction.
+    /// Send one message to several learners, listed in ascending order of id. With many observers, this is much cheaper
+    /// than one `Send` per learner, because the message is not cloned into a separate effect for each.
     SendToEach(Arc<[LearnerId]>, LeaderMessage<Bytes>),
     /// Send SNAP and the tree with all transactions applied so far. Hold back later messages to this learner until the
     /// tree has been sent.
@@ -134,9 +134,9 @@ struct Learner {
     deadline: Millis,
     /// The oldest and newest unacknowledged proposals, each with its send time.
     unacked: Option<[(Zxid, Millis); 2]>,
-    /// Ping rounds that the learner has not answered, oldest first.
+    /// Ping rounds that the learner has not replied to, oldest first.
     pings: VecDeque<u64>,
-    /// Last ping round that the learner has answered.
+    /// Last ping round that the learner has replied to.
     answered_round: u64,
     /// Last zxid of the history sent to the learner during synchronization. Later transactions are forwarded as new
     /// proposals. The learner's acknowledgement of `NEWLEADER` covers everything up to this zxid.
@@ -172,10 +172,10 @@ impl Learner {
 #[derive(Debug)]
 struct PendingSync {
     id: SyncId,
-    /// The latest proposal at the time the sync arrived.
+    /// Zxid of the latest proposal when the `sync` request arrived.
     last_proposed: Zxid,
-    /// The first ping round that starts after the `sync` request arrived. When a quorum answers this round, the server
-    /// knows that it is still the leader.
+    /// The first ping round to start after the `sync` request arrived. Replies from a quorum in this round prove that
+    /// this server is still the leader.
     round: u64,
 }
 
@@ -212,8 +212,8 @@ pub struct Leader {
     /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
     round: u64,
-    /// The round of pings that was sent for pending `sync` requests, to check that this server is still the leader.
-    /// `None` once a quorum has answered.
+    /// Number of the ping round that is checking, on behalf of pending `sync` requests, whether this server is still
+    /// the leader. `None` once a quorum has replied.
     sync_round: Option<u64>,
     syncs: VecDeque<PendingSync>,
     /// Whether the on-disk log can be read for learners that need transactions no longer held in memory.
@@ -236,7 +236,7 @@ pub struct Leader {
     /// proposals, so the voter writes them to its log. Transactions up to this zxid may exist only in the voter's
     /// snapshot.
     logged_after: BTreeMap<Sid, Zxid>,
-    /// For each voter that is looking for a leader, the epoch of its history, as stated in its vote.
+    /// The `currentEpoch` that each voter reported in its vote while it was looking for a leader.
     histories: BTreeMap<Sid, i64>,
     /// Voters that had a longer history than this server when they connected.
     ahead: BTreeSet<Sid>,
@@ -258,9 +258,8 @@ pub struct Leader {
 
 /// The leader steps down when the counter part of the zxid reaches this value, so that the counter does not overflow.
 ///
-/// The value leaves about 16 million zxids spare, because the leader's own clients keep writing while it steps down.
-/// That takes up to one and a half ticks (typically three seconds), so the margin is enough even at a million
-/// transactions per second.
+/// Stepping down takes up to one and a half ticks (typically three seconds), and the leader's own clients keep writing
+/// in the meantime. About 16 million zxids are left for those writes, which is enough even at a million per second.
 const COUNTER_END: u32 = 0xff00_0000;
 
 type Effects = Vec<RoleOutput<LeaderEffect>>;

@@ -36,12 +36,11 @@ impl Leader {
         self.may_lead_alone && self.members.has_survivor(self.me, |sid| self.may_decide_without(sid))
     }
 
-    /// Returns whether this leader may leave the voter `other` out of its quorums, given the oracle's permission to
-    /// lead alone. This is allowed only while `other` is not synchronized with the leader.
+    /// Returns whether this leader may form a quorum without its peer, assuming that the oracle permits leading alone.
+    /// A peer that is synchronized with the leader is always required.
     ///
-    /// If `other` voted for this leader, it cannot be left out until the epoch is established. It may have transactions
-    /// that the leader lacks, so the leader must first compare the two histories. Java ZooKeeper does not wait, and can
-    /// lose those transactions.
+    /// A peer that voted for this leader is also required until the epoch is established, so that the leader can check
+    /// whether the peer has newer transactions. Java ZooKeeper skips this check, and can lose those transactions.
     fn may_decide_without(&self, other: Sid) -> bool {
         let may_begin = self.is_elected_alone || self.phase == Phase::Broadcast;
         let is_other = |learner: &Learner| learner.sid == Some(other) && !learner.is_observer;

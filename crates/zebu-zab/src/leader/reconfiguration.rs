@@ -29,11 +29,11 @@ impl Leader {
         self.propose(proposal, now, out);
     }
 
-    /// Returns the servers that would acknowledge a change if it were proposed now: this server and its synchronized
+    /// Returns the servers that would acknowledge a configuration change proposed now: this server and its synchronized
     /// followers.
     ///
-    /// Excludes any follower that the committed configuration lists as an observer, because it will switch roles as
-    /// soon as it receives that configuration. Java ZooKeeper counts such followers.
+    /// Unlike Java ZooKeeper, excludes followers that the committed configuration has demoted to observers. They will
+    /// stop acknowledging proposals as soon as they receive that configuration.
     ///
     /// Source: `Leader.isQuorumSynced`.
     #[must_use]
@@ -47,11 +47,10 @@ impl Leader {
     }
 
     /// Returns the members that are not connected to this leader, so that the caller can send them the current
-    /// configuration. The members are returned at most once per `syncLimit`; calls in between return an empty list.
+    /// configuration. To limit the rate, returns a non-empty list at most once per `syncLimit`.
     ///
-    /// A server that missed some configuration changes may know only voters that have since left the ensemble. It
-    /// cannot find the leader by itself, so the leader must contact it. Java leaders do not, so such a server never
-    /// rejoins a Java ensemble.
+    /// A server that missed some configuration changes may know only voters that have since left the ensemble. It can
+    /// then rejoin only if the leader contacts it, which Java leaders never do.
     pub(crate) fn take_members_to_call(&mut self, now: Millis) -> Vec<Sid> {
         let may_call = self.phase == Phase::Broadcast && !self.is_retired && self.members.is_dynamic();
         if !may_call || now < self.next_call {

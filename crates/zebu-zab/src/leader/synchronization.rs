@@ -23,8 +23,8 @@ impl Leader {
         let catch_up = CatchUp::new(id, last_zxid).logged_after(logged_after);
         let catch_up = learner.catch_up.insert(catch_up);
         let mut sent = Vec::new();
-        // A learner whose last zxid equals the last committed zxid is up to date. Handle this case separately, because
-        // that zxid may only mark the start of this epoch, and `history` then has no entry for it.
+        // Handle an up-to-date learner separately. Until the first commit of this epoch, its last zxid is the epoch's
+        // starting zxid (counter 0), which `begin` would not find in the history.
         let next = if last_zxid == self.last_committed {
             catch_up.begin_complete(committed, &mut sent)
         } else {

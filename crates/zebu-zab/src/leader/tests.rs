@@ -205,7 +205,7 @@ fn an_epoch_begins_when_a_quorum_has_promised_and_has_the_history() {
         bench.connect(THREE, &follower(3, 3)),
         vec![send(THREE, LeaderMessage::leader_info(epoch))]
     );
-    // Server 3 had already accepted this epoch, so its answer does not count towards the quorum.
+    // Server 3 had already accepted this epoch, so its acknowledgement does not count towards the quorum.
     assert_eq!(bench.hear(THREE, &promise(LAST, None)), vec![]);
     assert_eq!(
         bench.hear(TWO, &promise(zxid(1, 2), Some(Epoch(1)))),
@@ -267,9 +267,9 @@ fn proposals_that_a_quorum_has_are_committed_in_order() {
     ));
 }
 
-/// A follower restarts with uncommitted proposals in its log, and must discard them. TRUNC cuts the log back to the
-/// last committed transaction, so that transaction must be in the follower's log. The leader therefore uses TRUNC only
-/// if it sent that transaction to the follower as a proposal, and sends a snapshot otherwise.
+/// A restarted follower must discard its uncommitted proposals. TRUNC works only if the follower's log contains the
+/// last committed transaction, which the leader knows only if it sent that transaction as a proposal. In all other
+/// cases, the leader must send a snapshot.
 #[test]
 fn a_follower_that_restarts_truncates_its_log_only_to_a_proposal_that_it_has_received() {
     for has_commit in [true, false] {
@@ -331,8 +331,8 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     bench.flushed(one);
     let committed = bench.hear(TWO, &ack(one));
     assert_eq!(committed.last(), Some(&Effect(LeaderEffect::Synced(SyncId(2)))));
-    // A quorum of ACKs for a proposal made after a `sync` confirms leadership too. The leader must answer the `sync`
-    // before it commits that proposal, because a Java follower expects replies in order (found by chaos tests).
+    // Once a quorum acknowledges a later proposal, a `sync` needs no ping reply. It must complete before that proposal
+    // is committed, because Java followers expect replies in request order. Chaos tests found this case.
     assert_eq!(bench.sync(3), vec![ping(one)]);
     bench.propose(two);
     bench.flushed(two);
@@ -344,7 +344,7 @@ fn a_sync_waits_for_earlier_proposals_and_a_quorum_of_answers() {
     );
 }
 
-/// If each sync had its own ping round, clients could overload all learners just by sending syncs.
+/// Concurrent `sync` requests must share ping rounds, or clients could use `sync` to flood the learners with pings.
 #[test]
 fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     let mut bench = Bench::leading();
@@ -360,8 +360,7 @@ fn syncs_that_arrive_during_a_round_of_pings_share_the_next_round() {
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(4)]);
     assert_eq!(bench.sync(5), vec![ping()], "nobody is asked, and it need not wait");
     assert_eq!(bench.sync(6), vec![]);
-    // A `sync` request waits for a ping reply as proof that this server is still the leader. The reply to a periodic
-    // ping counts too.
+    // Sync 6 needs no ping of its own: the reply to a periodic ping also proves that this server is still the leader.
     assert_eq!(bench.tick(TIMES.tick_ms / 2), vec![ping()]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(5)]);
     assert_eq!(bench.hear(TWO, &PONG), vec![synced(6)]);
@@ -427,14 +426,14 @@ fn a_leader_stays_when_a_voter_without_weight_has_a_longer_history() {
     );
     bench.current();
     bench.hear(THREE, &ack(zxid(2, 0)));
-    // Server 2 reconnects and is sent a snapshot, which discards the transaction that only server 2 had.
+    // When server 2 reconnects, it must be sent a snapshot so that it loses its extra, uncommitted transaction.
     let again = LearnerId(21);
     bench.connect(again, &follower(2, 2));
     let effects = bench.hear(again, &promise(zxid(1, 5), None));
     assert_eq!(effects[0], Effect(LeaderEffect::SendSnapshot(again)));
 }
 
-/// The only up-to-date follower restarts while another follower is receiving the tree.
+/// The leader must not step down if its only synchronized follower restarts while another is receiving a snapshot.
 #[test]
 fn a_leader_stays_while_a_quorum_is_connected_and_partly_synchronized() {
     let mut bench = Bench::leading();
@@ -500,7 +499,7 @@ fn txn(counter: i64) -> Proposal {
     proposal(zxid(1, counter))
 }
 
-/// Returns the first request to read the log that the leader should make while synchronizing server 3.
+/// Returns the first `LogRead` that the leader is expected to issue when it synchronizes server 3.
 const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     LogRead {
         learner: THREE,
@@ -511,7 +510,7 @@ const fn first_read(after: Zxid, until: Zxid) -> LogRead {
     }
 }
 
-/// Connects a learner that needs transactions no longer in memory. Only transactions 2 to 4 of epoch 1 are in memory.
+/// Connects server 3 as a follower that is too far behind to be synchronized from the leader's in-memory history.
 fn behind(bench: &mut Bench) -> Effects {
     bench.connect(THREE, &follower(3, 1));
     bench.hear(THREE, &promise(zxid(0, 7), Some(Epoch(0))))
@@ -777,7 +776,7 @@ fn a_ping_from_before_uptodate_waits_for_no_answer() {
     assert_eq!(bench.hear(TWO, &PONG), [Effect(LeaderEffect::Synced(SyncId(1)))]);
 }
 
-/// One of three servers is down. Another has an empty disk, and takes longer than `initLimit` to receive the tree.
+/// The leader must not step down while its only follower receives a snapshot, even if that exceeds `initLimit`.
 #[test]
 fn the_transfer_of_a_large_tree_does_not_end_the_leadership() {
     let mut bench = Bench::new();

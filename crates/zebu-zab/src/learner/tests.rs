@@ -79,7 +79,7 @@ impl Follower {
         core::mem::take(&mut self.out)
     }
 
-    /// Receives `NEWLEADER` for epoch 2, carrying a configuration.
+    /// Delivers a `NEWLEADER` message for epoch 2 with `config` to the learner, and returns the effects.
     fn hear_new_leader(&mut self, config: Arc<QuorumConfig>) -> Effects {
         let message = new_leader(Epoch(2));
         self.learner.receive(message, Some(config), Millis(2), &mut self.out);
@@ -348,8 +348,8 @@ fn a_committed_change_is_saved_before_the_history_that_has_it() {
     assert_eq!(installed, expected);
 }
 
-/// A Java leader sends a new configuration to an observer with `NEWLEADER`, even if the change is not committed yet.
-/// Observers receive no proposals, so the configuration looks as if it were already committed.
+/// An observer must not activate an uncommitted configuration that a Java leader sends with `NEWLEADER`. Observers
+/// receive no proposals, so the lack of a pending proposal does not mean that the change is committed.
 #[test]
 fn an_observer_does_not_activate_an_uncommitted_change() {
     let mut observer = Follower::new();

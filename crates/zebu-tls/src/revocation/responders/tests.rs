@@ -231,8 +231,8 @@ impl Setup {
         TlsContext::new(self.server.clone(), Use::Accept).unwrap()
     }
 
-    /// Returns the server's reason for refusing the client, with the responder's address removed. Returns an empty
-    /// string if the client is accepted.
+    /// Connects the client and returns the server's error message, with the responder's URL replaced by `URL`. Returns
+    /// an empty string if the client is accepted.
     async fn connect(&self, server: &TlsContext) -> String {
         let client = TlsContext::new(self.client.clone(), Use::Connect).unwrap();
         let (near, far) = duplex(1 << 16);

@@ -64,8 +64,8 @@ fn a_server_leads_alone_only_while_the_oracle_permits_it() {
     assert_eq!(out, [], "with three voters the oracle has no say");
 }
 
-/// If both servers voted for the leader, the leader waits for its peer even though the oracle would let it lead alone.
-/// The peer may have accepted a later epoch. A Java leader does not wait.
+/// If both servers took part in the election, the leader must wait for its peer to connect, because the peer may have
+/// accepted a later epoch. Unlike a Java leader, it waits even if the oracle permits it to lead alone.
 #[test]
 fn a_leader_that_both_servers_elected_waits_for_the_other_one() {
     let mut bench = Bench::with_members(members(2));

@@ -84,8 +84,9 @@ fn a_change_and_later_proposals_need_quorums_of_both_configurations() {
     assert!(!bench.leader.members().is_changing());
 }
 
-/// The leader holds back the commit of a configuration change until the follower is synchronized. A Java follower would
-/// miss a change committed during synchronization, unless the change was its first pending proposal.
+/// If a configuration change is committed while a follower is synchronizing, the leader must delay that follower's
+/// commit message until it has finished. During synchronization, a Java follower activates a change only if it is the
+/// oldest pending proposal.
 #[test]
 fn a_follower_receives_a_change_committed_during_its_synchronization() {
     let mut bench = dynamic(None).lead();
@@ -263,8 +264,7 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
         [activate, Effect(LeaderEffect::Established(Epoch(2)))]
     );
 
-    // With reconfiguration disabled, the initial configuration keeps its version, so the leader does not propose a new
-    // one.
+    // With reconfiguration disabled, the leader must not propose a new version for the initial configuration.
     let mut bench = Bench::new();
     bench.connect(TWO, &follower(2, 1));
     bench.accepted();
@@ -277,9 +277,11 @@ fn the_first_configuration_gets_a_number_with_its_first_epoch() {
     );
 }
 
-/// A new leader commits an unfinished configuration change along with the rest of the history, once a quorum in each
-/// configuration has that history. Both quorums must also accept the new epoch. Java ZooKeeper requires a quorum only
-/// in the old configuration, so a second leader, elected under the new configuration, could start the same epoch.
+/// A new leader that inherits an uncommitted configuration change needs a quorum in both the old and the new
+/// configuration. The change is committed once both quorums have accepted the leader's epoch and history.
+///
+/// In Java ZooKeeper, only the old quorum must accept the epoch. A second leader, elected under the new configuration,
+/// could therefore start the same epoch.
 #[test]
 fn an_unfinished_change_is_committed_by_quorums_of_both_configurations() {
     let mut bench = dynamic(Some(config(&[1, 4, 5], LAST)));
@@ -318,7 +320,8 @@ fn an_observer_has_its_vote_in_an_unfinished_change() {
         "{established:?}"
     );
     assert_eq!(bench.leader.members().committed(), &config(&[1, 4], LAST));
-    // Server 4 connected as an observer, so it does not count towards the quorum for further changes.
+    // Server 4 is now a voter, but is still connected as an observer. It therefore does not count towards the quorum
+    // for the next configuration change.
     assert!(!config(&[4, 5, 6], CHANGE).contains_quorum(&bench.leader.synced_for_change()));
 }
 
@@ -348,8 +351,9 @@ fn a_leader_that_finishes_its_own_removal_does_not_serve() {
     assert!(resigns(&out));
 }
 
-/// Found by the simulator: a new leader had joined the ensemble through a configuration change that was not committed
-/// yet. It was mistaken for a server that was leaving the ensemble, so it accepted followers but never served clients.
+/// Regression test for a bug found by the simulator. A server was elected leader before the configuration change that
+/// added it was committed. It wrongly concluded that it was being removed, so it accepted followers but never served
+/// clients.
 #[test]
 fn a_server_that_joins_with_the_change_it_finishes_leads() {
     let change = config(&[1, 4, 5], LAST);
@@ -377,9 +381,9 @@ fn a_server_that_joins_with_the_change_it_finishes_leads() {
     );
 }
 
-/// Server 4 is a voter only in the proposed configuration, and has a longer history than the leader. The extra
-/// transactions can no longer be committed, so the leader simply refuses server 4. The leader resigns only if it cannot
-/// reach a quorum without that server.
+/// Server 4 has a longer history than the leader, but is a voter only in an uncommitted configuration. Its extra
+/// transactions can no longer be committed, so the leader must reject it and keep leading, unless no quorum is possible
+/// without server 4.
 #[test]
 fn a_longer_history_of_a_voter_of_an_uncommitted_change_counts_only_if_needed() {
     for (voters, is_needed) in [(&[1, 2, 4][..], false), (&[1, 4], true)] {
