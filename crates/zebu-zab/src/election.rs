@@ -311,8 +311,8 @@ impl Election {
     }
 
     /// Marks the previous leader as unreachable after it went silent or closed the connection. The next election does
-    /// not wait for that server until it sends a notification. A successful connection does not prove that the server
-    /// is back, because a frozen process may still accept connections.
+    /// not wait for that server until it sends a notification or is reported reachable again. The election port alone
+    /// would not reveal the failure, because a frozen process may still accept connections.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
     }
