@@ -1,14 +1,13 @@
-//! `cargo xtask bench`: runs the same workloads alternately against two servers on one machine, and prints a comparison
-//! table.
+//! `cargo xtask bench`: runs the same workloads against two servers on one machine, and prints a comparison table.
 //!
-//! The baseline is the Java server, or another build of zebu. The contender is zebu, or a Java server to show the noise
-//! level. Both get the same `zoo.cfg`. Measurements are taken in back-to-back pairs, in alternating order. Figures are
-//! compared only within a pair, so a disturbance lasting minutes affects both servers and cancels out.
+//! By default, zebu (the contender) is compared with Java ZooKeeper (the baseline). You can also compare two zebu
+//! builds, or two Java servers to see the measurement noise. Both servers get the same `zoo.cfg`. They are measured
+//! back to back, taking turns to go first, and results are compared only within such a pair. If the machine slows down
+//! for a few minutes, both servers are therefore affected equally.
 //!
-//! [`speed`] runs the load generator, and [`tls`] does so with TLS. [`lives`] starts, fills, stops and kills servers,
-//! and measures startup time and memory use. [`ensemble`] measures ensembles of three servers. [`report`] stores the
-//! figures and prints them. [`stalls`] measures zebu alone. The load generator, `zebu-bench`, is a separate process, so
-//! its CPU time is not counted as the server's.
+//! [`speed`] and [`tls`] measure performance under load, [`lives`] measures startup time and memory use, [`ensemble`]
+//! measures three-server ensembles, and [`stalls`] measures worst-case delays in zebu. [`report`] stores and prints the
+//! results. The load generator, `zebu-bench`, is a separate process, so its CPU time is not counted as the server's.
 
 pub mod ensemble;
 pub mod environment;
@@ -362,7 +361,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         None if with_tls => JavaVersion::Maven39,
         None => JavaVersion::Debian38,
     };
-    // Check the baseline before starting zebu's release build, which takes minutes.
+    // Fail early if the baseline server is missing, because building zebu in release mode takes minutes.
     let (baseline, baseline_workspace) = match &options.baseline {
         Some(program) => {
             let found = fs::canonicalize(program).with_context(|| format!("cannot find {}", program.display()))?;

@@ -135,8 +135,8 @@ impl Context {
         let output = thread::scope(|scope| {
             let errors = scope.spawn(|| self.follow(stderr));
             let output = self.follow(stdout);
-            // The thread reading standard error cannot panic. Even if it did, only its log lines would be lost: the
-            // exit status is checked separately.
+            // Ignore the result of the join. The thread cannot panic, and it only copies standard error to the log, so
+            // it has no bearing on whether the command succeeded.
             let _ = errors.join();
             output
         });

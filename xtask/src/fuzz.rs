@@ -1,11 +1,10 @@
 //! `cargo xtask fuzz`: runs the fuzz targets one after the other under libFuzzer.
 //!
-//! Fuzzing uses the same stable toolchain as all other builds; `RUSTC_BOOTSTRAP` unlocks the fuzzer's flags.
-//! Interesting inputs are saved in the target folder and seed the next run.
+//! Fuzzing uses the stable toolchain, with `RUSTC_BOOTSTRAP` set to allow the nightly-only compiler flags. Interesting
+//! inputs are saved in the target folder and seed the next run.
 //!
-//! The address sanitizer is off by default, because zebu's own code is safe Rust. The fuzz targets instead look for
-//! panics, for allocations whose size is dictated by the input, and for data that recovery fails to reproduce. Without
-//! the sanitizer, the fuzzer tries ten times as many inputs.
+//! The fuzz targets look for panics, oversized allocations and data that is not recovered correctly. The address
+//! sanitizer is off by default, because it makes fuzzing ten times slower and zebu's own code is safe Rust.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -107,7 +106,7 @@ fn run_one(context: &Context, tool: &Tool, target: &str, seconds: u32) -> Result
         format!("-artifact_prefix={}/", artifacts.display()),
         "-print_final_stats=1".to_owned(),
     ]);
-    // The fuzzer writes all output to standard error, which goes to the log.
+    // Read the fuzzer's statistics from the log, because the fuzzer prints everything to standard error.
     let (success, _) = context.run_for_result(&mut command)?;
     let path = context.log_path();
     let log = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;

@@ -55,7 +55,8 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     let mut reports = Vec::new();
     thread::scope(|scope| {
-        // Installation mostly waits for downloads, so run it in the background while steps without prerequisites start.
+        // Install software in the background, because that mostly means waiting for downloads. Steps that need no extra
+        // software can run in the meantime.
         scope.spawn(|| LazyLock::force(&installation));
         for group in groups(&chosen) {
             if group.iter().any(|step| !step.needs.is_empty()) {
@@ -75,7 +76,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(reports.iter().all(StepReport::passed))
 }
 
-/// Runs a group of steps concurrently. `before` counts the earlier steps and `total` all steps, for progress output.
+/// Runs a group of steps concurrently. Progress output numbers them starting at `before + 1`, out of `total`.
 fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
@@ -99,8 +100,8 @@ fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: us
     done.into_iter().flatten().collect()
 }
 
-/// Splits the selected steps into groups whose steps run concurrently. A background build joins the next group only if
-/// no step between them was skipped, because steps further down the list may need the build's output.
+/// Splits the selected steps into groups that run one at a time; the steps within a group run concurrently. A
+/// background build is grouped only with its direct successor in `STEPS`, because later steps may need its output.
 fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static Step]> {
     chosen.chunk_by(|one, next| {
         let are_neighbours = |pair: &[Step]| pair[0].name == one.name && pair[1].name == next.name;

@@ -1,8 +1,7 @@
 //! The list of everything that `cargo xtask test` runs, in order.
 //!
-//! To add a step, write its function (for interop: `interop/<suite>.rs`) and add an entry here. The builds come
-//! first, then the steps that fail fast. Steps that can share the machine run side by side if they are next to each
-//! other in the list.
+//! To add a step, write its function and add an entry here. Interop steps belong in `interop/<suite>.rs`. Builds are
+//! listed first, followed by the steps that fail fast. Consecutive steps marked `Machine::Shared` run in parallel.
 
 use std::process::Command;
 
@@ -32,8 +31,7 @@ pub struct Step {
 pub enum Machine {
     /// The step runs alone, because it keeps all cores busy or its result depends on timing.
     Alone(&'static str),
-    /// The step can run alongside other `Shared` steps, because they mostly wait and their results do not depend on
-    /// timing.
+    /// The step mostly waits and is not sensitive to timing, so it can run alongside other `Shared` steps.
     Shared(&'static str),
     /// The step only compiles code. It runs alongside the next step, at the lowest priority.
     Spare(&'static str),

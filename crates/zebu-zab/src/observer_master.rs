@@ -55,7 +55,7 @@ struct Observer {
 pub(crate) struct FollowerState<'a> {
     /// Committed transactions that are kept in memory.
     pub(crate) history: &'a RecentHistory,
-    /// Last durable transaction in the log. `None` if the driver does not support log reads.
+    /// Last durable zxid in the log. `None` if reading the log from disk is not enabled.
     pub(crate) durable: Option<Zxid>,
     /// The committed configuration.
     pub(crate) config: &'a Arc<QuorumConfig>,
@@ -72,8 +72,8 @@ impl<'a> FollowerState<'a> {
     }
 }
 
-/// Serves the observers connected to a follower. No quorum is needed, because the leader's epoch is already
-/// established.
+/// Serves the observers connected to a follower. Unlike a leader, it never waits for a quorum, because it only passes
+/// on transactions that are already committed.
 #[derive(Debug)]
 pub struct ObserverMaster {
     me: Sid,
@@ -201,8 +201,8 @@ impl ObserverMaster {
                 let is_observer = matches!(message, LearnerMessage::ObserverInfo { .. });
                 self.introduce(id, is_observer, *accepted_epoch, info.sid, now, out);
             }
-            // Synchronize the observer even if it had accepted this epoch before connecting. An earlier acceptance
-            // matters only when counting a quorum for a new epoch, and this epoch is already established.
+            // Synchronize the observer even if it had already accepted this epoch before connecting. Only a leader that
+            // is collecting a quorum for a new epoch needs to treat that case differently.
             (LearnerMessage::AckEpoch { last_zxid, .. }, Stage::Informed) => {
                 self.synchronize(id, *last_zxid, follower, now, out);
             }
@@ -269,16 +269,16 @@ impl ObserverMaster {
         };
         let start = Zxid::epoch_start(epoch);
         let last = follower.history.last();
-        // If the observer is ahead of this follower, make the observer wait. Either the follower soon receives the
-        // missing commits, or the epoch ends and the connection is closed. Java ZooKeeper instead makes the observer
-        // truncate its extra transactions.
+        // An observer that is ahead of this follower must wait until the follower has received the missing commits. If
+        // the epoch ends first, the connection is closed. Java ZooKeeper instead makes the observer truncate its extra
+        // transactions.
         if last_zxid > last && last_zxid.epoch() == epoch && last_zxid != start {
             return self.set_stage(id, Stage::Ahead { last_zxid }, now);
         }
         let catch_up = observer.catch_up.insert(CatchUp::new(id, last_zxid));
         let mut sent = Vec::new();
-        // If the observer's last zxid marks the start of this epoch and nothing has been committed since, the observer
-        // already has the whole history.
+        // The observer is already up to date if its last zxid is (current epoch, counter 0) and no transaction has been
+        // committed in this epoch yet.
         let next = if last_zxid == start && last < start {
             catch_up.begin_complete(follower.committed(), &mut sent)
         } else {
@@ -349,8 +349,8 @@ impl ObserverMaster {
         if self.epoch.map(Zxid::epoch_start) != Some(zxid) {
             return self.close(id, "the observer acknowledged another epoch", out);
         }
-        // An observer sends an ACK for the epoch's starting zxid twice: after receiving the history, and again after
-        // UPTODATE. Only the first ACK marks it as synchronized.
+        // An observer sends this ACK twice: once in response to NEWLEADER, and again in response to UPTODATE. Ignore
+        // the second ACK.
         if stage == Stage::Syncing {
             self.set_stage(id, Stage::Synced, now);
             if let Some(observer) = self.observers.get_mut(&id) {

@@ -36,8 +36,8 @@ pub struct PeerConfig {
     pub times: Times,
     /// Election timeouts.
     pub election: ElectionTimes,
-    /// Whether this server may have lost data, meaning that its data directory is empty while other servers may have
-    /// data. Such a server is not allowed to vote until it has received a leader's history.
+    /// Whether this server may have lost data, because its data directory is empty and the ensemble may not be new.
+    /// Such a server is not allowed to vote until it has received a leader's history.
     pub is_untrusted: bool,
 }
 
@@ -53,17 +53,17 @@ pub enum Effect {
     Learn(LearnerEffect),
     /// Open the quorum port, because this server may become the leader.
     OpenQuorumPort,
-    /// Another server has reported a newer configuration, which may add members. Update the list of servers to contact
-    /// on the election port from [`Members::known`].
+    /// Reload the list of election peers from [`Members::known`], because another server has reported a newer
+    /// configuration that may add members.
     MembersKnown,
-    /// Save this configuration as the latest proposed one. It must be durable before anything else is written. From now
-    /// on, the driver must also be able to connect to the servers that it lists.
+    /// Save this configuration durably as the latest proposed one, before writing anything else. From now on, the
+    /// driver must also be able to connect to the servers in this configuration.
     ConfigProposed(Arc<QuorumConfig>),
     /// Save this newly committed configuration durably. From now on, the driver must be able to connect to the servers
-    /// that it lists. [`Peer::is_observer`] already reflects the new configuration.
+    /// in this configuration. [`Peer::is_observer`] already reflects the change.
     ConfigCommitted(Arc<QuorumConfig>),
-    /// This server has given up its role. Stop serving clients and close all connections on the quorum port. Make all
-    /// appended transactions durable and apply them. Complete or abandon any pending write of an epoch. Then call
+    /// This server has given up its role. The driver must stop serving clients, close all quorum connections, flush and
+    /// apply all appended transactions, and finish or cancel any pending write of an epoch file. It must then call
     /// [`Peer::settled`].
     Settle {
         /// Reason to show in the log message.
@@ -91,7 +91,7 @@ pub struct Peer {
     election: Election,
     own: OwnHistory,
     role: Role,
-    /// The server that the previous leader named as the next leader during a reconfiguration.
+    /// The successor that the previous leader designated during a reconfiguration.
     named: Option<Sid>,
     is_untrusted: bool,
     reads_log: bool,
@@ -104,7 +104,7 @@ pub struct Peer {
     may_lead_alone: bool,
     /// Whether this server lets another candidate win the election if both have the same transaction history.
     yields: bool,
-    /// Empty buffers for the outputs of the two roles, kept to avoid an allocation for each message.
+    /// Reusable output buffers for the leader and learner roles. They avoid an allocation for each message.
     leader_outputs: Vec<RoleOutput<LeaderEffect>>,
     learner_outputs: Vec<RoleOutput<LearnerEffect>>,
     #[cfg(feature = "faults")]
@@ -117,17 +117,17 @@ pub struct Peer {
 pub struct Faults {
     /// This server hands over leadership when the counter (the low 32 bits of the zxid) reaches this value.
     pub counter_end: Option<u32>,
-    /// Injects a bug: the server ignores the order of epochs. It follows leaders of past epochs. As leader, it admits
-    /// followers that have accepted a later epoch.
+    /// Injects a bug: the server does not compare epochs. As a follower, it joins leaders of past epochs; as a leader,
+    /// it admits followers that have accepted a later epoch.
     pub goes_back: bool,
     /// Makes this server behave like a Java leader by sending commits to followers that are still being synchronized.
     pub commits_early: bool,
     /// Injects a bug that Java leaders have: the leader sends TRUNC without making sure that the learner's log contains
     /// the zxid to truncate to.
     pub truncates_anywhere: bool,
-    /// Injects a bug: the learner forgets a proposed configuration change as soon as the leader sends an older
-    /// configuration. That is too early, because the change is still in the learner's log. A correct learner remembers
-    /// the change until the leader's snapshot has replaced that log.
+    /// Injects a bug: the learner forgets a proposed configuration change that is still in its log, as soon as the
+    /// leader sends an older configuration. A correct learner remembers the change until its log has been replaced by
+    /// the leader's snapshot.
     pub forgets_changes: bool,
 }
 
@@ -186,7 +186,7 @@ impl Peer {
     }
 
     /// Lets this server read its on-disk log when a learner needs transactions that are no longer in memory. The driver
-    /// must then call [`Peer::next_log_read`] after each call to any other method.
+    /// must then poll [`Peer::next_log_read`] after every other `Peer` call.
     #[must_use]
     pub fn with_log(self) -> Self {
         Self {
@@ -360,15 +360,15 @@ impl Peer {
         self.own.current_epoch = epoch;
         self.lead(out, |leader, effects| leader.current_epoch_saved(now, effects));
         self.learn(out, |learner, effects| learner.current_epoch_saved(now, effects));
-        // A server that may have lost data can vote again once it has stored the leader's whole history. That may not
-        // be the case yet, because any transactions from the new epoch are logged only after the epoch is saved.
+        // A server that may have lost data is trusted again once it has stored the leader's whole history. Saving the
+        // epoch is not always the last step: transactions from the new epoch are logged afterwards.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
         }
     }
 
-    /// Resets this server's `currentEpoch` to the epoch of the data on disk. Call this when reloading from disk has
-    /// discarded transactions that existed only in memory, because the remaining data may be from an older epoch.
+    /// Resets this server's `currentEpoch` to the epoch of the data on disk. Call this after reloading from disk: if
+    /// some transactions existed only in memory, the reloaded data may belong to an older epoch.
     pub const fn history_is_of(&mut self, current_epoch: Epoch) {
         self.own.current_epoch = current_epoch;
     }
@@ -382,8 +382,8 @@ impl Peer {
     /// Reports that the log was truncated. `wanted` is the zxid requested in [`LearnerEffect::Truncate`]. The log now
     /// ends with `last`, and the tree contains all transactions up to `last`.
     pub fn truncated(&mut self, wanted: Zxid, last: Zxid, now: Millis, out: &mut Effects) {
-        // If the truncation removed a configuration change, forget the change before anything is appended. The only
-        // sign of the removal is that the log ends before the change's zxid, and new transactions would hide that.
+        // If the truncation removed a configuration change, forget that change now. A removed change is recognized by
+        // its zxid being beyond the end of the log, which no longer works once new transactions are appended.
         self.forget_unlogged(last, out);
         self.learn(out, |learner, effects| learner.truncated(wanted, last, now, effects));
     }
@@ -454,8 +454,8 @@ impl Peer {
         }
     }
 
-    /// Reports progress in receiving the leader's snapshot. This restarts the timeout after which this server gives up
-    /// on the leader, because the whole transfer may take longer than `initLimit`.
+    /// Reports progress in receiving the leader's snapshot. Each call resets the timeout for the leader, so that a
+    /// transfer can take longer than `initLimit`.
     pub fn leader_sends(&mut self, now: Millis) {
         if let Role::Learning(learner, _) = &mut self.role {
             learner.tree_comes(now);
@@ -516,9 +516,9 @@ impl Peer {
         });
     }
 
-    /// Returns the next range of the transaction log to read from disk for a learner, if any. Call this after each call
-    /// to any other method, and pass the result of the read to [`Peer::log_read`]. A slow read delays only that
-    /// learner.
+    /// Returns the next range of the on-disk log that a learner needs, if any. Poll this method after every other
+    /// `Peer` call, read the range, and pass the result to [`Peer::log_read`]. A slow read does not delay the other
+    /// learners.
     pub fn next_log_read(&mut self) -> Option<LogRead> {
         match &mut self.role {
             Role::Leading(leader) => leader.next_log_read(),
@@ -539,10 +539,9 @@ impl Peer {
         }
     }
 
-    /// Makes the leader step down gracefully. It first waits, for at most one tick, until all proposals are committed
-    /// and have reached every follower. Then it gives up its role and emits [`Effect::Settle`]. Do not propose anything
-    /// after this call ([`Leader::is_handing_over`]). A server that is not the leader ignores the call and can be
-    /// stopped at any time.
+    /// Makes the leader step down gracefully. The leader waits up to one tick for all proposals to be committed and to
+    /// reach every follower, and then emits [`Effect::Settle`]. Do not propose anything after this call (see
+    /// [`Leader::is_handing_over`]). Does nothing on other servers, which can be stopped at any time.
     pub fn hand_over(&mut self, now: Millis, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.hand_over(now, effects));
     }
@@ -569,9 +568,9 @@ impl Peer {
         for output in outputs.drain(..) {
             match output {
                 RoleOutput::Ended(why) => return self.settle(why, out),
-                // While a snapshot is being installed, do not let an older configuration from the leader replace this
-                // server's last proposed one. A crash now could leave that proposal in the log, so the server must
-                // still remember it. The learner emits `ConfigProposed` again after the installation.
+                // Ignore an older configuration from the leader until the snapshot is installed. Until then, a crash
+                // could leave a newer configuration in this server's log, so the server must not forget that one yet.
+                // The learner emits `ConfigProposed` again after the installation.
                 RoleOutput::ConfigProposed(config)
                     if is_installing && config.version < self.config.members.last_seen().version => {}
                 RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),
@@ -634,8 +633,8 @@ impl Peer {
         self.learn(out, |learner, effects| learner.connected(config, now, effects));
     }
 
-    /// Reports a message from the leader. `config` is the configuration carried by the message, if any. `NEWLEADER` and
-    /// reconfiguration transactions carry one.
+    /// Handles a message from the leader. For `NEWLEADER` and for reconfiguration transactions, pass the configuration
+    /// contained in the message as `config`.
     pub fn receive_from_leader(
         &mut self,
         message: LeaderMessage<Bytes>,

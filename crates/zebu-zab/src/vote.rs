@@ -9,16 +9,18 @@ pub(crate) struct Ballot {
     pub(crate) round: i64,
     pub(crate) is_looking: bool,
     pub(crate) is_leading: bool,
-    /// Whether the sender uses a newer notification format (version 1 or later). Such a server updates the epoch in its
-    /// vote after the leader's initial synchronization, but an older server does not. An old and a new server can
-    /// therefore follow the same leader and still report different epochs.
+    /// Whether the sender uses notification format 1 or later. Servers with an older format do not update the epoch in
+    /// their votes after synchronizing with the leader. They can therefore report a different epoch than newer servers
+    /// that follow the same leader.
     pub(crate) is_versioned: bool,
 }
 
 impl Ballot {
-    /// Returns whether two votes name the same leader and epoch. If either sender is still looking for a leader, the
-    /// election rounds and zxids must match too. Otherwise these two fields are ignored, because they can differ
-    /// between servers that follow the same leader.
+    /// Returns whether two votes count as support for the same leader.
+    ///
+    /// While either sender is still looking for a leader, the leader, epoch, zxid and election round must all match.
+    /// Once both have decided, the zxid and round are ignored, because they can differ between followers of the same
+    /// leader. The epoch is then ignored too if only one sender uses the old notification format.
     ///
     /// Source: `Vote.equals`.
     pub(crate) fn agrees(&self, other: &Self) -> bool {
@@ -75,7 +77,7 @@ mod tests {
             }),
             "another leader"
         );
-        // Old Java ZooKeeper releases do not update the epoch in their votes.
+        // A vote in the old format agrees even if its epoch differs, because old Java releases do not update the epoch.
         assert!(one.agrees(&ballot(vote(4, 1, 3), 9, false, false)));
         assert!(
             !one.agrees(&Ballot {

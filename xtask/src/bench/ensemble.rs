@@ -171,7 +171,7 @@ fn transfer(bench: &Bench, seat: Seat, results: &mut Results) -> Result<()> {
     let is_over = AtomicBool::new(false);
     let (took, received, latencies) = thread::scope(|scope| -> Result<_> {
         let writer = scope.spawn(|| write_until(address, &is_over));
-        // Ignore the first few seconds of writes, while the JVM is still compiling.
+        // Let the JIT compiler warm up for two seconds before the measurement starts.
         thread::sleep(Duration::from_secs(2));
         let began = Instant::now();
         let served = ensemble
@@ -230,7 +230,7 @@ fn write_until(address: SocketAddr, is_over: &AtomicBool) -> Result<Vec<(Instant
     let mut next = Instant::now();
     while !is_over.load(Ordering::Relaxed) {
         thread::sleep(next.saturating_duration_since(Instant::now()));
-        // Measure from when the batch was due, not when it was sent, because a stall also delays later batches.
+        // Measure latency from the scheduled send time, so that it includes any wait for a stalled earlier batch.
         session.call_all(&batch)?;
         latencies.push((next, next.elapsed().as_secs_f64() * 1000.0));
         next += Duration::from_secs(1) / BATCHES_PER_SECOND;

@@ -151,8 +151,8 @@ impl Generator {
         run(command.args(["--rate", &rate.to_string()]))
     }
 
-    /// Runs the workload `work` on a server. Measures the latency seen by an unrelated client until `seconds` seconds
-    /// after the workload ends. The server's statistics are reset once the workload has been set up.
+    /// Runs the workload `work` on a server, and measures the latency that an unrelated client sees during the workload
+    /// and for `seconds` seconds afterwards. Resets the server's statistics after the workload's setup phase.
     ///
     /// # Errors
     /// See [`Generator::load`].
@@ -161,11 +161,11 @@ impl Generator {
         run(command.args(["--reset-stats", "--work", work, "--seconds", &seconds.to_string()]))
     }
 
-    /// Connects mock observers to an idle leader whose last transaction is `zxid`. Some keep reading, and the rest
-    /// stall. After `seconds`, returns how many transactions the slowest of the reading observers has received.
+    /// Connects mock observers to an idle leader whose last transaction is `zxid`, for `seconds` seconds. Some of them
+    /// stall on purpose. Returns the lowest number of transactions received by an observer that did not stall.
     ///
     /// # Errors
-    /// When a mock observer that keeps reading loses its connection.
+    /// When an observer that did not stall loses its connection.
     pub fn observers(&self, leader: SocketAddr, zxid: i64, [reading, stalled]: [u16; 2], seconds: f64) -> Result<i64> {
         let mut command = self.command("observers", &leader.to_string());
         for (option, value) in [
@@ -258,7 +258,7 @@ struct Tree {
 /// The results of [`Generator::bystander`].
 #[derive(Debug, Deserialize)]
 pub struct Bystander {
-    /// The server's reply to `mntr` at the end of the setup.
+    /// The server's response to `mntr` at the end of the workload's setup phase.
     pub stats_before: String,
     reads_before: Waits,
     writes_before: Waits,
@@ -267,7 +267,7 @@ pub struct Bystander {
 }
 
 impl Bystander {
-    /// Returns the longest wait during the setup, and the longest wait after it.
+    /// Returns the highest request latency during the workload's setup phase, and the highest after that phase.
     pub fn longest_waits_ms(&self) -> [f64; 2] {
         [(&self.reads_before, &self.writes_before), (&self.reads, &self.writes)]
             .map(|(reads, writes)| reads.max_ms.max(writes.max_ms))

@@ -35,8 +35,8 @@ struct Row {
     better: Better,
     baseline: Vec<f64>,
     contender: Vec<f64>,
-    /// How many times better the server under test did than the reference server, for each pair of measurements. Empty
-    /// for purely informational metrics (`Better::Neither`).
+    /// One ratio per pair of measurements. A ratio above 1 means that the server under test beat the baseline server.
+    /// Empty for purely informational metrics (`Better::Neither`).
     ratios: Vec<f64>,
     /// Median of `ratios`, if there are any.
     median_ratio: Option<f64>,
@@ -67,7 +67,7 @@ impl Results {
         self.rows.is_empty()
     }
 
-    /// Adds a measurement. The two servers' values for a metric are paired up in the order in which they are added.
+    /// Adds a measurement. For each metric, one server's n-th value is paired with the other server's n-th value.
     pub fn add(&mut self, seat: Seat, group: &str, (name, unit, better): Metric, value: f64) {
         let place = match self.rows.iter().position(|row| row.group == group && row.name == name) {
             Some(place) => place,
@@ -205,8 +205,8 @@ pub fn median(values: &[f64]) -> f64 {
     }
 }
 
-/// Returns a 95% confidence interval for the median, or `None` if there are too few values. The number of values below
-/// the true median is binomially distributed, so no assumption about the shape of the noise is needed.
+/// Returns a 95% confidence interval for the median, or `None` if there are too few values. Works for any distribution,
+/// because it relies only on each value having a 50% chance of lying below the true median.
 fn median_interval(values: &[f64]) -> Option<[f64; 2]> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -1,5 +1,5 @@
-//! Measures the delays that busy clients and stalled observers cause for a server's other clients. Only zebu is
-//! measured, because the results are checked against fixed limits, not compared with Java ZooKeeper.
+//! Measures how much busy clients and stalled observers slow down other clients. Java ZooKeeper is not measured,
+//! because zebu's results are checked against fixed limits.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
@@ -16,8 +16,8 @@ use super::procfs::{Memory, settle};
 use super::report::spread;
 use super::{Bench, Seat, ensemble, say};
 
-/// Workloads whose cost grows with the amount of client state. Each entry holds descriptions of the setup and of the
-/// work, the load generator's `--work` argument, and how many seconds the server stays busy after the clients finish.
+/// Workloads in which clients build up a lot of state, such as watches or sessions. Each entry is ([setup label, work
+/// label], the load generator's `--work` argument, seconds that the server stays busy after the clients finish).
 const WORK: [([&str; 2], &str, u32); 3] = [
     (
         ["10 million watches are set", "10 million watches end"],
@@ -161,8 +161,8 @@ fn write_steadily(bench: &Bench, has_observers: bool) -> Result<(f64, f64)> {
     Ok((Memory::of(pid)?.peak_rss_mib, outcome.latency_us.p99 / 1000.0))
 }
 
-/// Starts three voting servers with a `syncLimit` longer than `seconds`. A stalled observer then never times out, and
-/// is disconnected only if the leader reaches its memory limit.
+/// Starts three voters with a `syncLimit` that outlasts a run of `seconds` seconds. Stalled observers therefore never
+/// time out, and are disconnected only if the leader reaches its memory limit.
 fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
     let mut setup = ensemble::setup(bench);
     setup.sync_limit_ticks = seconds;

@@ -22,7 +22,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// Time limit for all servers to serve clients again after the last fault has ended. It covers an election, a
 /// synchronization, and the start of JVMs on a loaded machine.
 const BACK_WITHIN: Duration = Duration::from_secs(45);
-/// After this many rounds of faults, the test waits until all servers are serving clients again.
+/// Number of rounds of faults after which the test pauses to let all servers recover.
 const ROUNDS_BEFORE_REST: u64 = 4;
 
 /// A fault in an ensemble.
@@ -80,7 +80,7 @@ const CHOICE: [Fault; 20] = [
     Fault::FillDisk,
 ];
 
-/// The fault injector: the servers of one chaos test, and the means to disrupt them.
+/// Injects faults into the servers, network and disks of one chaos test.
 #[derive(Debug)]
 pub(super) struct Faults {
     ensemble: Ensemble,
@@ -190,7 +190,7 @@ impl Faults {
             self.begin(fault, target)?;
             self.sleep(100, 1500);
         }
-        // Some faults last longer than the session timeout.
+        // In one round out of five, allow the faults to outlast the session timeout.
         let hold_ms = if self.random.once_in(5) { 8000 } else { 3500 };
         self.sleep(200, hold_ms);
         // Choose at random whether to repair the network before or after restarting the stopped servers.
@@ -229,9 +229,9 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Chooses the server whose disk will fill up: the next zebu server, starting at index `target`. Returns `target`
-    /// if all servers run Java. Java servers are avoided because they may never start again: after a partial write they
-    /// append the same data again, which corrupts the transaction log ("Unreasonable length").
+    /// Chooses the server whose disk to fill: the first zebu server from index `target` on, or `target` if there is
+    /// none. A full disk can break a Java server permanently: after a partial write, it appends the same data again,
+    /// which corrupts its transaction log ("Unreasonable length").
     fn with_full_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
@@ -372,7 +372,7 @@ impl Faults {
             if self.start_starved()? {
                 continue;
             }
-            // The ensemble did not recover in time, so force a restart. Having to restart zebu fails the test.
+            // The ensemble did not recover in time, so restart the stuck servers. The test fails if any runs zebu.
             let roles = self.ensemble.roles();
             let text = format!("{error:#}");
             let first = text.lines().next().unwrap_or_default().to_owned();
@@ -392,7 +392,7 @@ impl Faults {
                 return Err(error);
             }
         }
-        // All servers have recovered, so an earlier full disk no longer excuses a server's exit.
+        // All servers have recovered. From now on, an exit is unexpected even if the server's disk was full earlier.
         self.full.clear();
         self.figures.recoveries.push(begin.elapsed());
         self.log(&format!(
@@ -404,8 +404,8 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts servers that exited because of a full disk, and returns whether there were any. This is a separate step
-    /// because such a server may not exit until after the other stopped servers have been restarted.
+    /// Restarts servers that exited because of a full disk, and returns whether there were any. Such a server may exit
+    /// with a delay, and so miss the restart of all stopped servers at the end of a round.
     fn start_starved(&mut self) -> Result<bool> {
         let mut are_there = false;
         for index in 0..self.count() {

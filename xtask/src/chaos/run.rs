@@ -304,7 +304,7 @@ fn planted(findings: &Findings, options: &Options) -> Result<bool> {
                 found.push(plant.name());
             }
             Ok(what) => missed.push(format!("{} ({what})", plant.name())),
-            // A short history may lack the operations needed to fake this kind of violation. If so, skip it.
+            // Skip a violation that cannot be inserted. A short history may not contain any suitable operations.
             Err(error) if options.plant.is_none() => unplaced.push(format!("{} ({error})", plant.name())),
             Err(error) => return Err(error),
         }

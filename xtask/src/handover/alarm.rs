@@ -1,13 +1,12 @@
-//! Spurious digest mismatches that Java ZooKeeper reports even though the tree is correct.
+//! Predicts the digest mismatches that Java ZooKeeper reports even though its tree is correct.
 //!
-//! `DataTree.processTxn` changes the tree first and records the new digest afterwards. If another thread writes a
-//! snapshot between these steps, the tree in the snapshot contains the transaction, but `FileSnap.serialize` appends
-//! the old digest. Each server that loads the snapshot compares the tree with this digest
-//! (`DataTree.compareSnapshotDigests`) and counts a mismatch.
+//! `DataTree.processTxn` changes the tree first and updates the digest afterwards. If another thread writes a snapshot
+//! in between (`FileSnap.serialize`), the snapshot contains the new tree but the old digest. Every server that loads
+//! this snapshot counts a mismatch (`DataTree.compareSnapshotDigests`).
 //!
-//! If the digest is newer than the zxid in the snapshot's name, the comparison is deferred until the server replays
-//! that transaction from the log. The log contains the same digest, so the server counts a second mismatch
-//! (`DataTree.compareDigest`). Replaying the rest of the log completes the tree, and all later digests match.
+//! The mismatch is counted twice if the digest's zxid is higher than the zxid in the snapshot's file name. The server
+//! then checks the digest only when log replay reaches that transaction, and also checks the copy of the digest in the
+//! log (`DataTree.compareDigest`). Once the rest of the log has been replayed, the digests match again.
 
 use std::fs;
 use std::io::{self, Read as _};
@@ -18,8 +17,8 @@ use super::wire;
 /// The last zxid in a snapshot's tree, and the last zxid covered by its digest. The two can differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Snapshot {
-    /// The last transaction in the tree. This is the root's `pzxid`, because every transaction in a
-    /// [`super::history::History`] creates a child of the root.
+    /// Zxid of the last transaction applied to the tree. It can be read from the root's `pzxid`, because every
+    /// transaction in a [`super::history::History`] creates a child of the root.
     last: i64,
     /// Zxid of the last transaction covered by the digest.
     digest: i64,
@@ -99,8 +98,8 @@ mod tests {
     use super::super::history::History;
     use super::*;
 
-    /// Returns how many spurious digest mismatches Java would report for a test snapshot. The arguments are zxids:
-    /// `name` is in the file name, `txns` is the last one in the tree, and `digest` is the last one in the digest.
+    /// Returns how many spurious digest mismatches Java would report for a snapshot named after the zxid `name`. The
+    /// snapshot's tree includes the transactions up to `txns`, and its digest covers those up to `digest`.
     fn false_alarms_of(name: i64, txns: i64, digest: i64) -> u64 {
         let mut history = History::default();
         for zxid in 1..=txns {

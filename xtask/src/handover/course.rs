@@ -15,18 +15,18 @@ use crate::process::four_letter_word;
 /// Time limit for a member to apply a few transactions. This normally takes milliseconds; the limit allows for a loaded
 /// machine.
 const AGREE_WITHIN: Duration = Duration::from_secs(20);
-/// How long to wait before sending an extra commit to wake a server that has not applied the previous commit.
+/// How long a server may leave a commit unapplied before the test sends another commit to wake it up.
 const WAKE_AFTER: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(2);
 
 /// The epochs and transactions that the server under test has acknowledged. They must survive any crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Promise {
-    /// The latest epoch that the member has accepted. The member must refuse leaders of earlier epochs.
+    /// The latest epoch that the member has accepted. The member must reject leaders of earlier epochs.
     pub(super) accepted: u32,
     /// The server's `currentEpoch`: the latest epoch in which it finished synchronizing with the leader.
     pub(super) current: u32,
-    /// The zxid up to which the member claims to have every transaction.
+    /// The member has acknowledged all transactions up to this zxid.
     pub(super) last: i64,
 }
 
@@ -35,8 +35,8 @@ pub(super) struct Promise {
 pub(super) struct Knowledge {
     /// The committed transactions.
     pub(super) history: History,
-    /// Sequences of proposals that were never committed but may still be in the tested server's log. Each entry is a
-    /// pair: how many committed transactions precede the sequence, and the zxids in the sequence.
+    /// Uncommitted proposals that may still be at the end of the server's log. Each entry describes one possible log:
+    /// the number of committed transactions, and the zxids of the uncommitted proposals that follow them.
     tails: Vec<(usize, Vec<i64>)>,
     /// Maps each epoch that had a leader to the zxid of the last transaction before that epoch.
     begins: BTreeMap<u32, i64>,
@@ -59,7 +59,7 @@ pub(super) struct Counters {
     pub(super) overlooks_commits: bool,
 }
 
-/// The script for one run of the server under test, from start to stop. The fields list the events in order.
+/// Describes what happens during one run of the server under test. The fields are in chronological order.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
     /// Number of transactions committed while the member was down. They are spread over two epochs.
@@ -75,7 +75,7 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
-    /// A minimal script for checking a server's data: the server synchronizes, then receives two commits.
+    /// A minimal run for checking a server's data: the server synchronizes, then receives two commits.
     pub(super) const PROBE: Self = Self {
         missed: 0,
         way: None,
@@ -115,10 +115,10 @@ impl Knowledge {
         })
     }
 
-    /// Checks that a restarted server's reported epochs and last zxid are consistent with what it acknowledged earlier.
+    /// Checks that the epochs and last zxid that a server reports after a restart match what it acknowledged before.
     ///
     /// # Errors
-    /// If the server has lost acknowledged data, or overstates its history and so could wrongly win an election.
+    /// If the server has lost acknowledged data, or claims data that it lacks and so could wrongly win an election.
     fn judge(&self, claim: &Claim) -> Result<Place> {
         let Promise {
             accepted,
@@ -189,8 +189,9 @@ impl Knowledge {
         let epoch = follower.accept_epoch(vote)?;
         self.judge(&Claim {
             vote: Some(vote),
-            // The leader does not report which epoch it had accepted before, so infer it. A new epoch is one more than
-            // the highest accepted epoch, which must be the leader's because the simulated follower reported 0.
+            // Infer the leader's previous `acceptedEpoch`, which it does not report. The new epoch is the quorum's
+            // highest `acceptedEpoch` plus 1. The simulated follower reported 0, so the highest value was the leader's
+            // own.
             accepted: epoch - 1,
             current: vote.epoch,
             last: vote.zxid,
@@ -203,8 +204,8 @@ impl Knowledge {
         follower.port()
     }
 
-    /// Acts as the leader for one run of a newly started server, and checks the server's state. `look` is a liveness
-    /// check that is polled while waiting for the server. It must return an error if the server has exited.
+    /// Simulates the leader for a newly started server, and checks that server's state. The `look` callback is polled
+    /// while waiting, and must return an error if the server has exited.
     pub(super) fn lead(
         &mut self,
         leader: &Leader,
@@ -225,7 +226,7 @@ impl Knowledge {
         for _ in 0..stretch.proposals {
             link.commit_next(&mut self.history)?;
         }
-        // Java can report spurious digest mismatches whenever it loads a snapshot. A truncation causes a second load.
+        // Java reloads its snapshot after a truncation, so it reports any spurious digest mismatches twice.
         let loads = if takes_back && way == Way::Txns { 2 } else { 1 };
         let counters = Counters {
             false_alarms: counters.false_alarms * loads,
@@ -247,10 +248,10 @@ impl Knowledge {
         Ok(())
     }
 
-    /// Waits until the server has applied all transactions, then checks its digest mismatch count. If its tree differs
-    /// from the leader's, the server counts one mismatch per transaction.
+    /// Waits until the server has applied all transactions, then checks that it reports no unexpected digest
+    /// mismatches. A server whose tree differs from the leader's reports a mismatch for every transaction.
     ///
-    /// Some Java servers apply a commit only when the next one arrives. For these, `waker` sends extra commits.
+    /// Some Java servers apply a commit only when the next one arrives, so send extra commits on `waker` if it is set.
     fn agree(
         &mut self,
         counters: Counters,
@@ -293,13 +294,13 @@ impl Knowledge {
         self.begins.get(&epoch).copied().unwrap_or(0)
     }
 
-    /// Adds back the uncommitted proposals that were known in the earlier state `before`. If the server crashed before
-    /// truncating its log, those proposals are still there.
+    /// Restores the list of uncommitted proposals from the earlier state `before`. These proposals are still in the
+    /// server's log if it crashed before truncating them.
     pub(super) fn keep_tails_of(&mut self, before: &Self) {
         self.tails.extend(before.tails.iter().cloned());
     }
 
-    /// Returns the newest zxid that the server must not lose: the last one that is both acknowledged and committed.
+    /// Returns the last zxid that is both committed and acknowledged by the server. It must survive any crash.
     pub(super) fn last_in_common(&self) -> i64 {
         match self.place(self.promise.last) {
             Some((common, more)) if more > 0 => self.history.up_to(common).last(),

@@ -108,7 +108,7 @@ impl Image {
     }
 }
 
-/// Id of a file or folder, independent of its names.
+/// Identifies a file or folder, even after it has been renamed.
 pub(super) type Inode = usize;
 
 #[derive(Clone, Debug)]
@@ -188,7 +188,7 @@ impl Disk {
         path.starts_with(&self.root)
     }
 
-    /// Returns a name under which `inode` is currently listed in a folder, for use in reports.
+    /// Returns a current file name of `inode`, for use in reports.
     pub(super) fn name(&self, inode: Inode) -> &str {
         let mut folders = self.inodes.iter().filter_map(|content| match content {
             Content::Folder { now, .. } => Some(now),
@@ -198,8 +198,8 @@ impl Disk {
         name.map_or("(without a name)", |(name, _)| name)
     }
 
-    /// Returns the entries of the parent folder of `path`, and the last component of `path`. Returns `None` if `path`
-    /// is outside the data folder.
+    /// Returns the entries of the folder that contains `path`, along with the file name. Returns `None` if `path` is
+    /// outside the data folder.
     fn entries(&mut self, path: &Path) -> Result<Option<(&mut BTreeMap<String, Inode>, String)>> {
         let Some(mut names) = self.names(path) else {
             return Ok(None);

@@ -24,7 +24,8 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    /// Connects to the leader, retrying until its port is open. Gives up if the liveness check `look` fails.
+    /// Connects to the leader, retrying until its port is open. Gives up if the `look` callback reports that the leader
+    /// has exited.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
         let deadline = Instant::now() + PATIENCE;
         let stream = loop {
@@ -45,8 +46,8 @@ impl Follower {
         Ok(self.stream.local_addr()?.port())
     }
 
-    /// Performs the epoch handshake and returns the new epoch. This follower claims to be up to date by echoing the
-    /// last zxid from the leader's `vote`.
+    /// Performs the epoch handshake and returns the new epoch. To appear up to date, this follower reports the zxid
+    /// from the leader's `vote` as its own last zxid.
     pub(super) fn accept_epoch(&mut self, vote: Vote) -> Result<u32> {
         let mut info = Vec::new();
         wire::long(&mut info, SID);

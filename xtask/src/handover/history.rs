@@ -14,7 +14,7 @@ use super::wire;
 const CREATE: i32 = 1;
 /// Version of the digest algorithm that ZooKeeper has used since 3.6.
 const DIGEST_VERSION: i32 = 2;
-/// Session id used in every transaction. The session's client is connected to another member.
+/// Session id used in every transaction. It belongs to an imaginary client of another member.
 const SESSION: i64 = 0x0100_0000_0000_0001;
 /// The key for the open ACL in a snapshot. The open ACL gives everyone all permissions.
 const OPEN_ACL: i64 = -1;
@@ -139,8 +139,8 @@ fn open_acl(bytes: &mut Vec<u8>) {
     wire::buffer(bytes, b"anyone");
 }
 
-/// Returns the sum of the digests of the root and `/zookeeper`. The root's digest depends on its children. `creates` is
-/// the number of children created so far, and `last` is the creation zxid of the newest child.
+/// Returns the sum of the digests of `/` and `/zookeeper`. The root's digest covers its `Stat`, and so depends on the
+/// number of children created so far (`creates`) and the zxid of the newest child (`last`).
 fn digest_of_built_in(creates: i32, last: i64) -> u64 {
     let digest = |path| Node::built_in(path, creates, last).digest();
     digest("").wrapping_add(digest("/zookeeper"))

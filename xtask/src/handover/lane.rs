@@ -21,7 +21,7 @@ use crate::ports;
 use crate::random::Random;
 use crate::server::Product;
 
-/// Fault kind reported when a server fails to start.
+/// The first word of the error message for a server that fails to start.
 const REFUSED: &str = "refused";
 
 /// How many times to restart a failed server on the same files, to see whether the failure is reproducible.
@@ -35,7 +35,7 @@ pub(super) struct Lane<'a> {
     homes: usize,
 }
 
-/// One simulated crash to check, and the state that a server must have when it starts after that crash.
+/// A simulated crash, together with the state that a server is expected to recover afterwards.
 struct Case<'a> {
     scenario: &'static Scenario,
     product: Product,
@@ -45,7 +45,8 @@ struct Case<'a> {
     java: Option<JavaAlone>,
 }
 
-/// How the Java releases behave on a data directory after a Java crash. Zebu is allowed to fail in the same ways.
+/// Results of starting each Java release on the files left by a crashed Java server. If Java cannot recover from these
+/// files either, zebu is allowed to fail in the same way.
 pub(super) struct JavaAlone {
     /// Whether at least one Java release started successfully and passed all checks.
     copes: bool,
@@ -56,8 +57,8 @@ pub(super) struct JavaAlone {
 impl JavaAlone {
     /// Returns whether a failure should be ignored because Java ZooKeeper also fails on the same directory.
     ///
-    /// A refusal to start is ignored if all Java releases fail and at least one of them starts but then misbehaves. Any
-    /// other failure is ignored if some Java release fails in the same way.
+    /// Normally, some Java release must fail in the same way. The exception is a refusal to start, which is ignored
+    /// only if no Java release passes the checks and at least one of them starts anyway.
     pub(super) fn excuses(&self, error: &anyhow::Error) -> bool {
         let kind = kind(error);
         if kind == REFUSED {
@@ -74,7 +75,7 @@ struct Verdict {
     tally: Tally,
     /// Number of failures that were ignored because Java ZooKeeper also fails on the same files.
     excused: usize,
-    /// Failures already printed to the console, each identified by its kind and the sequence of servers.
+    /// Failures already printed to the console, keyed by error kind and by the servers started after the crash.
     known: BTreeSet<String>,
     /// Number of duplicate failures. Their details go to the log but not to the console.
     alike: usize,
@@ -209,7 +210,7 @@ impl<'a> Lane<'a> {
         alone
     }
 
-    /// Reports a failure. Returns `false` if it is a duplicate: the same kind, with the same sequence of servers.
+    /// Reports a failure. Returns `false` if the same sequence of servers has already failed in the same way.
     fn report(
         &self,
         case: &Case<'_>,

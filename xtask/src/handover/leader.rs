@@ -76,7 +76,7 @@ impl Leader {
         Ok(self.listener.local_addr()?.port())
     }
 
-    /// Returns the `server.N` lines for `zoo.cfg`. The tested server gets the ports `member` and `member + 1`.
+    /// Returns the `server.N` lines for `zoo.cfg`. `member` is the first of two ports for the server under test.
     pub(super) fn servers(&self, member: u16) -> Result<String> {
         let [first, second] = self.voters.ports;
         let port = self.port()?;
@@ -93,8 +93,8 @@ impl Leader {
         self.voters.vote()
     }
 
-    /// Waits for the member to connect, reads its state, and makes it accept a new epoch. `choose` derives the new
-    /// epoch from the member's last accepted epoch. The `look` callback is polled while waiting and must return an
+    /// Waits for the member to connect, reads its state, and makes it accept a new epoch. The `choose` callback maps
+    /// the member's last accepted epoch to the new one. The `look` callback is polled while waiting, and must return an
     /// error if the member has exited.
     pub(super) fn meet(
         &self,
@@ -145,8 +145,8 @@ impl Link {
         self.epoch
     }
 
-    /// Synchronizes the server with `history`. The server already has the first `common` transactions. `has_more` means
-    /// that the server's log also has extra transactions, which must be discarded.
+    /// Brings the server up to date with `history`. `common` is the number of transactions that the server already has.
+    /// Set `has_more` if these are followed by uncommitted transactions that the server must discard.
     pub(super) fn synchronize(&mut self, history: &History, way: Way, common: usize, has_more: bool) -> Result<()> {
         let mut first = common;
         match way {

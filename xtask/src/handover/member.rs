@@ -21,8 +21,8 @@ use crate::server::Product;
 use crate::workspace::Workspace;
 use crate::zebu;
 
-/// Number of members to run in one JVM before replacing the JVM. Java ZooKeeper 3.8 leaks a thread and the tree of
-/// every stopped member; 2,000 members filled a 192 MiB heap.
+/// Number of servers to run in one JVM before replacing it. Java ZooKeeper 3.8 leaks a thread and a data tree each time
+/// a server stops, and 2,000 servers were enough to fill a 192 MiB heap.
 const MEMBERS_MAX: usize = 500;
 
 /// Time limit for a stopping server to close its sockets and files. This is ample even on a loaded machine.
@@ -86,7 +86,7 @@ struct Host {
     said: Receiver<String>,
     /// Number of members started so far.
     members: usize,
-    /// Whether the JVM failed to confirm that it had stopped its ZooKeeper server. Such a JVM is not reused.
+    /// Set if the JVM never confirmed a request to stop its ZooKeeper server. Such a JVM is not reused.
     is_stuck: bool,
 }
 
@@ -168,7 +168,7 @@ impl Host {
         let (send, said) = mpsc::channel();
         thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
-            // Forward only "refused" and "stopped" lines. The server prints others, such as deleted file names.
+            // Forward only the status lines from `Host.java`. Skip other output, such as the names of deleted files.
             for line in lines.filter(|line| line.starts_with(REFUSED) || line == STOPPED) {
                 if send.send(line).is_err() {
                     return;
@@ -302,8 +302,8 @@ impl Traced {
         self.process.stop(STOP_WITHIN)?;
         let process = self.process.pid().to_string();
         let read = || fs::read_to_string(&self.output).unwrap_or_default();
-        // Detect that `strace` has finished by polling for its final output line. This program cannot wait for the
-        // process, because `strace` is not its child.
+        // Poll the trace until `strace` has written its final line. `wait` cannot be used, because `strace` is not a
+        // child of this process.
         let deadline = std::time::Instant::now() + STOP_WITHIN;
         loop {
             let text = read();

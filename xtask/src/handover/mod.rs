@@ -110,7 +110,7 @@ struct Plan {
 /// Selects the implementations (zebu or a Java release) to start in turn on the data directory after a crash.
 #[derive(Clone, Debug)]
 enum Then {
-    /// Try every sequence of this many implementations, running them one after another on the same data directory.
+    /// Start this many servers in turn on the data directory, trying every possible sequence of implementations.
     Every(usize),
     /// Start two servers in turn. If Java crashed, start zebu and then a random implementation. If zebu crashed, start
     /// a random Java release and then zebu.

@@ -13,7 +13,7 @@ use super::wire::{self, Packet};
 /// The result of a simulated crash: the files on disk, and the epochs and zxids that the server had acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
-    /// Position of the crash in the trace: `n` means during or just before the n-th call that changes or syncs files.
+    /// When the crash occurs: during or just before the n-th system call that modifies or syncs a file.
     pub(super) call: usize,
     /// Description of the system call at which the server crashes, for reports.
     pub(super) what: String,
@@ -31,7 +31,7 @@ pub(super) struct Before {
     pub(super) common: i64,
 }
 
-/// The information needed to find and interpret the packets that the traced server sent to its simulated peer.
+/// Describes the traced server's connection to the simulated peer, so that its packets can be decoded from the trace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Leadership {
     /// The connection's remote port.
@@ -63,8 +63,8 @@ struct Player<'a> {
     sent: Vec<u8>,
 }
 
-/// Simulates a crash at each traced system call, and returns one `Crash` for each distinct set of files. `output` is
-/// the `strace` output, `folder` the server's working directory, and `end` its data directory after the run.
+/// Simulates a crash at each system call in the `strace` output, and returns one `Crash` per distinct on-disk state.
+/// `folder` is the server's working directory, and `end` holds the actual files at the end of the run.
 pub(super) fn crashes(
     output: &str,
     folder: &Path,
@@ -206,8 +206,8 @@ impl Player<'_> {
             "fcntl" if call.has("F_DUPFD") && self.leader.contains(&call.number(0)?) => {
                 self.leader.insert(call.result);
             }
-            // Ignore other calls, because servers do not use them on data files. If a server did, the final comparison
-            // with the real directory would fail.
+            // Ignore all other system calls, which servers do not use on data files. If that ever changes, the test
+            // fails when it compares the simulated directory with the real one.
             _ => {}
         }
         Ok(())
@@ -262,7 +262,7 @@ impl Player<'_> {
             return Ok(None);
         };
         let bytes = call.written();
-        // Ignore trailing zeros, because the first write to a new log includes the preallocation padding.
+        // Exclude trailing zeros when finding the midpoint, because the first write to a new log is padded with zeros.
         let length = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let middle = (offset + length / 2) / SECTOR_BYTES * SECTOR_BYTES;
         if middle <= offset {
@@ -305,16 +305,16 @@ impl Player<'_> {
         match packet.kind {
             wire::ACKEPOCH => {
                 promise.accepted = epoch;
-                // From now on, only committed transactions must survive a crash, because after `ACKEPOCH` the leader
-                // may order the member to discard the uncommitted ones.
+                // After `ACKEPOCH`, the leader may instruct the member to discard its uncommitted transactions. From
+                // here on, only the committed ones are therefore required to survive a crash.
                 promise.last = self.before.common;
             }
             wire::ACK if packet.zxid & 0xffff_ffff == 0 => {
                 promise.current = epoch;
                 promise.last = promise.last.max(begin);
             }
-            // As leader, the server announces its epoch with `LEADERINFO` and confirms it with `UPTODATE`. Followers
-            // rely on both packets, so the server must remember the epoch after a crash.
+            // If the server is the leader, sending `LEADERINFO` promises that it has saved `acceptedEpoch`, and sending
+            // `UPTODATE` promises that it has saved `currentEpoch`. Followers rely on both surviving a crash.
             wire::LEADERINFO => promise.accepted = epoch,
             wire::UPTODATE => promise.current = epoch,
             wire::ACK => promise.last = promise.last.max(packet.zxid),

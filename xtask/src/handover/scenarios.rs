@@ -1,4 +1,4 @@
-//! The recorded scenarios. Together they cover every system call that a server uses to modify its data directory.
+//! The crash test scenarios. Together they cover every system call that a server uses to modify its data directory.
 
 use super::course::Stretch;
 use super::leader::Way;

@@ -1,9 +1,8 @@
-//! Parses a server's `strace` output into the system calls that change files or send packets to the leader, in order of
-//! completion.
+//! Extracts from a server's `strace` output the system calls that change files or send packets to the leader.
 //!
-//! `strace` pauses a thread at the end of each call until it has logged the call. Dependent calls therefore always
-//! appear in order, even across threads. Strings are printed in hexadecimal, so they contain no quotation marks or
-//! commas.
+//! Calls are listed in order of completion. `strace` logs each call before letting its thread continue, so a call
+//! always appears after any call that it depends on, even from another thread. Strings are printed in hexadecimal, so
+//! the parser need not handle quotation marks or commas inside them.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +18,7 @@ const CALLS: &str = "open,openat,creat,write,pwrite64,writev,pwritev,lseek,trunc
 /// is the block of zeros that preallocates a new log file.
 const STRING_BYTES_MAX: usize = 1 << 20;
 
-/// Wraps `command` in `strace`. The server, not `strace`, will be the direct child of this program.
+/// Wraps `command` in `strace`. With `-D`, the spawned child process is the server itself rather than `strace`.
 pub(super) fn traced(command: &Command, output: &Path) -> Command {
     let mut traced = Command::new("strace");
     traced
@@ -117,8 +116,8 @@ pub(super) fn calls(output: &str) -> Result<Vec<Call>> {
         };
         let rest = rest.trim_start();
         if let Some(begin) = rest.strip_suffix(UNFINISHED) {
-            // The kernel may reuse the file descriptor before `close` returns, so record `close` at its start rather
-            // than its end.
+            // Record a `close` when it starts rather than when it returns, because another thread may be given the same
+            // file descriptor in between.
             if begin.starts_with("close(") {
                 calls.extend(call(&format!("{begin}) = 0"))?);
             }

@@ -146,8 +146,8 @@ impl Shared {
                 let mut vote = self.vote.lock().unwrap_or_else(PoisonError::into_inner);
                 vote.get_or_insert(Vote { epoch, zxid });
             }
-            // A simulated voter that is looking for a leader echoes the vote it received. Otherwise it names server 1
-            // as the leader, and sends 0 for the zxid and epoch, which no longer matter after an election.
+            // If the simulated voter is in the LOOKING state, echo the received vote. Otherwise, report server 1 as the
+            // leader, with 0 as the zxid and epoch because these no longer matter after an election.
             let answer = if state == LOOKING {
                 [leader, zxid, round, epoch]
             } else {

@@ -32,8 +32,8 @@ const LINES: [&[&str]; 2] = [
     ],
 ];
 
-/// Repeatedly starts and crashes a server on one data directory, picking zebu or Java at random each time. A run counts
-/// as passed or failed only if the server is zebu, or if zebu was the last to modify the directory.
+/// Repeatedly starts and crashes a server on one data directory, picking zebu or Java at random each time. The result
+/// of a Java run is ignored unless zebu was the last server to modify the directory.
 pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
     let mut random = Random::new(seed);
     let lines = *random.pick(&LINES);
@@ -64,8 +64,8 @@ pub(super) fn walk(context: &Context, lane: &mut Lane<'_>, seed: u64) -> Tally {
                 }
                 tally.passed += u64::from(is_ours);
             }
-            // Ignore this failure: the server is Java, and its files were not last written by zebu. Try the next server
-            // on the same files.
+            // A Java server failed on files that zebu was not the last to write, so zebu is not at fault. Continue with
+            // the next server on the same files.
             Err(_) if !is_ours => {}
             Err(error)
                 if crashed.is_some_and(|crashed| crashed != Product::Zebu)
@@ -116,8 +116,8 @@ fn live(
     let mut after = knowledge.clone();
     let crashes = lane.record(lines, product, &home, &mut after, stretch)?;
     fs::remove_dir_all(&home.folder)?;
-    // Crash Java ZooKeeper 3.8.0 only at the end of its run. That release acknowledges the leader's history before
-    // writing it to disk, so a crash in mid-run could lose acknowledged data.
+    // For Java ZooKeeper 3.8.0, pick only the crash at the end of the run. That release acknowledges the leader's
+    // history before writing it to disk, so an earlier crash could lose acknowledged data.
     let is_true = product != Product::Java(JavaVersion::Debian38);
     let crash = if is_true {
         random.pick(&crashes)

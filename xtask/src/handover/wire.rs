@@ -4,7 +4,7 @@
 
 use std::io::{self, Read};
 
-/// Maximum length of a packet's data. The test server has no active clients, so its packets are always smaller.
+/// Maximum size of a packet's payload. No client writes in these tests, so real packets stay below this limit.
 const DATA_BYTES_MAX: usize = 1 << 20;
 
 pub(super) const PROPOSAL: i32 = 2;
@@ -70,8 +70,7 @@ impl Packet {
         let (kind, zxid) = (read_int(from)?, read_long(from)?);
         let data = read_buffer(from)?;
         for _ in 0..read_int(from)? {
-            // Skip the client's identities, each of which consists of a scheme and an id. Only client requests contain
-            // them.
+            // Skip the packet's `authinfo` entries, which are (scheme, id) pairs. Only client requests have any.
             read_buffer(from)?;
             read_buffer(from)?;
         }

@@ -43,7 +43,7 @@ const LINES: [&str; 4] = [
     "4lw.commands.whitelist=*",
 ];
 
-/// Admin commands and their aliases. Every server answers them, and none of them changes data.
+/// Admin commands and their aliases. They work on every kind of server and do not modify the tree.
 const COMMANDS: &str = "configuration conf config connections cons dirs dump environment env envi get_trace_mask gtmk hash \
     initial_configuration icfg is_read_only isro last_snapshot lsnp leader lead monitor mntr observers obsr ruok \
     server_stats srvr set_trace_mask set_trace_mask?traceMask=7 stmk?traceMask=x stats stat system_properties sysp \
@@ -86,10 +86,10 @@ const REQUESTS: &[(&str, &str, &str)] = &[
 /// All four-letter words.
 const WORDS: &str = "conf cons crst dirs dump envi gtmk hash isro mntr ruok srst srvr stat stmk wchc wchp wchs";
 
-/// Runs the suite as a step of `cargo xtask test`. Each request to each kind of server is one check.
+/// Runs the suite as a step of `cargo xtask test`, with one check per request and kind of server.
 ///
 /// # Errors
-/// When a server does not start or does not answer.
+/// When a server does not start or does not respond.
 pub fn run(context: &Context) -> Result<Tally> {
     let mut known = Known::default();
     let mut tally = standalone(context, &mut known)?;
@@ -266,7 +266,7 @@ fn scenario(address: SocketAddr) -> Result<Session> {
     Ok(session)
 }
 
-/// Sends all four-letter words, then all HTTP commands that every server answers.
+/// Sends all four-letter words, followed by the HTTP commands that every kind of server supports.
 fn answers_of(context: &Context, role: &str, admin: SocketAddr, clients: SocketAddr) -> Result<Vec<(String, Answer)>> {
     context.say(&format!("{role}: {admin}"));
     let mut answers = Vec::new();

@@ -34,7 +34,7 @@ const ROUNDS_PER_LIFE: u64 = 5;
 /// Number of servers to test in parallel. Each test spends most of its time waiting.
 const LANES: usize = 2;
 
-/// Server configurations, used in rotation: one per data directory.
+/// The server configurations to cycle through. Each new data directory uses the next one.
 const SETUPS: &[Setup] = &[
     Setup {
         name: "defaults",

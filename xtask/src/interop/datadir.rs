@@ -1,19 +1,19 @@
-//! Passes data directories from server to server: Java 3.8.0, zebu, and the newest Java 3.8 and 3.9 take turns on the
-//! same directory. Each server must find exactly the data that the previous one left.
+//! Tests that zebu and Java ZooKeeper (3.8.0 and the newest 3.8 and 3.9) can take over each other's data directories.
+//! Each server must find exactly the data that the previous one left.
 //!
-//! A chain is a series of servers that use one directory in turn, with the same storage settings. Each server opens the
-//! directory, and a client reads the whole tree ([`dump::live`]). Clients then write ([`load`]) while the server takes
-//! frequent snapshots. Finally, the server is stopped, or killed under load, and the directory is copied. At the end,
-//! Java 3.8.0 and 3.9 each load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and Java's tools read every
-//! file. The checks are:
+//! Each test case, called a chain, runs several servers in turn on one directory, with the same storage settings. When
+//! a server has started, a client reads its whole tree ([`dump::live`]). Clients then write ([`load`]) while the server
+//! takes frequent snapshots, until it is stopped or killed. The directory is copied after each server.
 //!
-//! - both releases load the same state from each directory. For nodes, this covers the data, ACL, Stat and internal
-//!   fields. For sessions, it covers the timeout and the ephemeral nodes. The stored digest and the recomputed digest
-//!   are compared too;
-//! - at startup, a server serves exactly the data in the directory; after a normal stop, the directory holds exactly
-//!   the data last served;
-//! - a session opened on one server can be resumed on the following servers, with all its ephemeral nodes; closed and
-//!   expired sessions do not reappear.
+//! Afterwards, Java 3.8.0 and 3.9 load every copy ([`dump::Loader`], `interop/datadir/Dump.java`), and Java's tools
+//! read every file. The test checks that:
+//!
+//! - both releases load the same nodes (data, ACL, Stat and internal fields), sessions (timeout and ephemeral nodes)
+//!   and digests (stored and recomputed);
+//! - a newly started server serves exactly the data in the directory;
+//! - after a clean shutdown, the directory holds exactly the data that was last served;
+//! - open sessions can be resumed on later servers, with all their ephemeral nodes;
+//! - closed and expired sessions do not reappear.
 
 pub(crate) mod dump;
 pub(crate) mod load;
@@ -48,7 +48,7 @@ enum End {
     Stop,
     /// SIGKILL, while many clients are writing.
     Kill,
-    /// SIGKILL, followed by the loss of half of the last transaction, as after a power failure.
+    /// SIGKILL, after which the test erases half of the last transaction to simulate a power failure.
     Tear,
 }
 use End::{Kill, Stop, Tear};
@@ -144,7 +144,7 @@ const UNFINISHED: &str = "zebu-tmp.";
 /// Runs the suite as a step of `cargo xtask test`. Each comparison is one check.
 ///
 /// # Errors
-/// When the program that loads data directories cannot be built.
+/// When `Dump.java`, which reads the data directories, cannot be compiled.
 pub fn run(context: &Context) -> Result<Tally> {
     let loader = Loader::build(context)?;
     let tallies = side_by_side(CHAINS.len(), CHAINS, |_, chain| judge(context, &loader, chain));
@@ -201,7 +201,7 @@ struct Hop {
     first: Dump,
     /// The tree that a client read just before the server was stopped; `None` if it was killed.
     last: Option<Dump>,
-    /// The log file whose last transaction was cut in half. There may also be a newer log file that is still empty.
+    /// The log file whose last transaction the test cut in half. Not always the newest log, which may be empty.
     torn: Option<PathBuf>,
     /// A copy of the data directory as the server left it.
     left: PathBuf,
@@ -211,7 +211,7 @@ struct Hop {
     over: Vec<i64>,
 }
 
-/// The data collected from each server that used one data directory, kept for the final comparisons.
+/// The results of one test case: what each server served and left on disk, kept for the final comparisons.
 #[derive(Debug)]
 struct Journey {
     chain: Chain,
@@ -337,7 +337,7 @@ fn hop(
     };
     if end == Stop {
         let status = server.stop()?;
-        // Check only zebu's exit status: a JVM that is stopped by SIGTERM exits with code 143.
+        // Require a successful exit only from zebu, because a JVM exits with code 143 on SIGTERM.
         ensure!(product != Z || status.success(), "stopped with {status}");
     }
     let mut torn = None;
@@ -396,8 +396,9 @@ fn unread(hop: &Hop, dump: &Dump, before: Option<&Dump>) -> Option<String> {
         return Some("there is no log".to_owned());
     };
     let wrong = new.iter().find(|(name, said)| {
-        // Ignore files that may be incomplete: the newest log if the server was killed, and Java's newest log and
-        // snapshots even after SIGTERM. Zebu's snapshots are complete, because unfinished ones have a temporary name.
+        // Ignore files that may be incomplete. Java can leave its newest log and its snapshots incomplete, even after
+        // SIGTERM. Zebu leaves its newest log incomplete only if it is killed, and keeps unfinished snapshots under a
+        // temporary name.
         let is_abrupt = hop.end != Stop || hop.product != Z;
         let is_cut = is_abrupt && (name == newest_log || name.starts_with("snapshot.") && hop.product != Z);
         let is_torn = hop.torn.as_ref().is_some_and(|torn| torn.ends_with(name));

@@ -36,10 +36,10 @@ const LINES_SHOWN_MAX: usize = 12;
 /// The output lines of each test scenario, keyed by the names of the client program and the scenario.
 type Answers = BTreeMap<(String, String), Vec<String>>;
 
-/// Builds the drivers, runs them against all products, and compares the output, as a step of `cargo xtask test`.
+/// Runs every client program against zebu and Java and compares the output, as a step of `cargo xtask test`.
 ///
 /// # Errors
-/// When a driver cannot be built or run, a server does not start, or the list of differences cannot be read.
+/// When a program cannot be built or run, a server does not start, or the list of differences cannot be read.
 pub fn run(context: &Context) -> Result<Tally> {
     let list = context.workspace().root().join("interop/differences.toml");
     let text = fs::read_to_string(&list).with_context(|| format!("cannot read {}", list.display()))?;
@@ -86,7 +86,7 @@ fn ask(context: &Context, drivers: &[Driver], product: Product, folder: &Path) -
     Ok(answers.into_iter().flatten().collect())
 }
 
-/// Splits a driver's output into scenarios. Each begins with a line `### NAME`.
+/// Splits a client program's output into scenarios. Each begins with a line `### NAME`.
 fn scenarios(text: &str) -> Vec<(String, Vec<String>)> {
     let mut parts: Vec<(String, Vec<String>)> = Vec::new();
     for line in text.lines() {
@@ -124,7 +124,7 @@ fn judge(
         for difference in &found {
             report.push_str(&format!("{driver} {scenario}: {difference}\n"));
         }
-        // If a scenario breaks on the Java server, zebu's output cannot be verified, so the check fails.
+        // Fail the check if the scenario failed on the Java server, because there is no valid output to compare with.
         let broken = theirs.is_empty() || theirs.iter().any(|line| line.starts_with("!!"));
         if broken {
             context.announce(&format!("{driver} {scenario}: broken on Java {}", version.number()));

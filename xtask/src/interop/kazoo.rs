@@ -30,8 +30,8 @@ const MEASURE: Product = Product::Java(JavaVersion::Debian38);
 /// Number of test files that run in parallel, each with its own server. This can exceed the number of cores, because
 /// the tests spend most of their time waiting.
 const WORKERS: usize = 3;
-/// Kazoo's test harness gives each server five ports: client, election, quorum, admin and TLS. The servers' port ranges
-/// start ten ports apart.
+/// Kazoo's test harness gives each server five ports: client, election, quorum, admin and TLS. Each server's first port
+/// is ten higher than the previous server's.
 const PORTS: u16 = 5;
 const PORTS_APART: u16 = 10;
 /// Time limit for one test, in seconds. The slowest one takes about 30 seconds on the Java server.
@@ -194,7 +194,7 @@ fn run_suite(context: &Context, product: Product, setup: Setup, files: &Files) -
     suite::run_jobs(jobs, workers, |job| stage.run(context, job))
 }
 
-/// Returns one pytest job per test file. The jobs are started in reverse order.
+/// Returns one pytest job per test file. The slowest come last, because jobs are taken from the end of the list.
 fn all_jobs(tests: &Path) -> Result<Vec<Job>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(tests).with_context(|| format!("no tests in {}", tests.display()))? {

@@ -18,7 +18,7 @@ const PRODUCTS: [Product; 2] = [Product::Zebu, Product::Java(JavaVersion::Maven3
 
 const REALM: &str = "EXAMPLE.COM";
 const SERVICE: &str = "zookeeper/localhost";
-/// A second service principal, used to check that a server refuses tickets issued for another service.
+/// A second service principal, used to check that a server rejects tickets issued for another service.
 const OTHER_SERVICE: &str = "other/localhost";
 const CLIENT: &str = "bob";
 
@@ -109,8 +109,8 @@ impl Suite<'_> {
         for (name, value) in [
             ("java.security.auth.login.config", self.kdc.file("jaas.conf")),
             ("java.security.krb5.conf", self.kdc.file("krb5.conf")),
-            // Without this property, the client builds the service principal from whatever host name the loopback
-            // address resolves to.
+            // Set the server's principal explicitly. Otherwise, the client would derive it from a reverse DNS lookup of
+            // the loopback address.
             ("zookeeper.server.principal", format!("{SERVICE}@{REALM}")),
         ] {
             command.arg(format!("-D{name}={value}"));
@@ -147,7 +147,7 @@ impl Suite<'_> {
         Ok(())
     }
 
-    /// Checks that a server refuses tickets for another service, and that zebu logs the reason.
+    /// Checks that a server rejects tickets for another service, and that zebu logs the reason.
     fn other_service(&self, server: &mut Server) -> Result<()> {
         let (is_accepted, output) = self.who_am_i(server.address(), OTHER_SERVICE, "Client")?;
         ensure!(!is_accepted, "the server took it: {output}");

@@ -29,7 +29,7 @@ use zebu_testkit::server::Product;
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// Time limit for a response from the metrics port.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
-/// Number of connections to open. The alert for too many connections fires above 50.
+/// Number of connections to open: enough to trigger the "too many connections" alert, whose threshold is 50.
 const CONNECTIONS: usize = 55;
 /// Exit code of `promtool` when it can parse the metrics page but has warnings about metric names.
 const COMPLAINTS: i32 = 3;
@@ -174,8 +174,8 @@ fn get(address: SocketAddr, target: &str) -> Result<String> {
     Ok(content.to_owned())
 }
 
-/// Checks that `promtool` can parse the metrics page. It may warn only about metric names that zebu copied from other
-/// software for compatibility.
+/// Runs `promtool` on the metrics page. Fails on a parse error or a warning, except for warnings about metric names
+/// that zebu copied from other software for compatibility.
 fn lint(folder: &Path, page: &str, names: &Names) -> Result<()> {
     let file = folder.join("page.txt");
     fs::write(&file, page)?;

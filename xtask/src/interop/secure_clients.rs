@@ -48,7 +48,7 @@ pub fn install(context: &Context) -> Result<()> {
     programs::install_c_library(context)
 }
 
-/// One set of TLS or SASL credentials, to be tried with every client program that supports that method.
+/// TLS or SASL credentials to test. Every client program that supports the authentication method tries them.
 struct Round {
     what: &'static str,
     method: Method,
@@ -78,7 +78,8 @@ pub fn run(context: &Context) -> Result<Tally> {
         authority.issue(program.name)?;
         stranger.issue(program.name)?;
     }
-    // Make clients with an untrusted certificate trust the server, so that a refusal can only come from the server.
+    // Clients with an untrusted certificate still need the server's CA certificate. Without it, they would reject the
+    // server, and the test would not show that the server rejects them.
     fs::copy(authority.folder().join("ca.pem"), stranger.folder().join("ca.pem"))?;
     let tls = |what, authority: &Authority<'_>, is_accepted| Round {
         what,
@@ -151,7 +152,7 @@ fn start(
         .line("secureClientPortAddress=127.0.0.1")
         .line(format!("ssl.keyStore.location={certificates}/server-both.pem"))
         .line(format!("ssl.trustStore.location={certificates}/ca.pem"))
-        // By default, Java ZooKeeper 3.9 offers only TLS 1.3, which the 3.8 Java client does not support.
+        // Enable TLS 1.2 for the 3.8 Java client, which lacks TLS 1.3. Java ZooKeeper 3.9 offers only 1.3 by default.
         .line("ssl.enabledProtocols=TLSv1.2,TLSv1.3")
         .line("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
         .property("java.security.auth.login.config", &logins.display().to_string());

@@ -166,11 +166,11 @@ fn why_not_passed(results: &Results, test: &str) -> String {
     results.get(test).map_or("not run".to_owned(), describe)
 }
 
-/// Checks that zebu passes every test that the reference server passes. Prints how many tests each server passed, and
-/// lists every difference. The `measure` argument supplies the reference server's name for this output.
+/// Checks that zebu passes every test that the Java server passes. Prints both pass counts and every difference. The
+/// `measure` argument identifies the Java release in this output.
 ///
-/// Some tests depend on timing and fail with any server on a busy machine. If only a few tests fail, they are retried
-/// once by calling `again`. Tests that pass only on retry are reported as flaky, along with their first failure.
+/// Some tests depend on timing and can fail with any server on a busy machine. If only a few tests fail, the `again`
+/// callback reruns them once. Those that then pass are reported as flaky, along with their original error.
 ///
 /// # Errors
 /// When the failed tests cannot be rerun.

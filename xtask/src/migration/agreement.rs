@@ -25,7 +25,7 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 const SESSION_MS: i32 = 10_000;
 const STOP_WITHIN: Duration = Duration::from_secs(20);
-/// Maximum number of faults of one kind to report.
+/// Maximum number of problems of each kind to report.
 const SHOWN: usize = 5;
 /// Path of the config node. It is not compared, because each server fills it from its own configuration.
 const OWN: &str = "/zookeeper/config";
@@ -66,11 +66,11 @@ pub(super) fn conclude(
     Ok(faults)
 }
 
-/// Each Java member's digest mismatch count since startup. A mismatch means that the member's tree differed from the
-/// leader's.
+/// Tracks how many digest mismatches each Java member has reported since it started. A mismatch means that the member's
+/// tree differed from the leader's.
 ///
-/// New mismatches are tolerated only when a Java member joins a Java leader. Such a leader sends its snapshot while
-/// writes continue, so some changes arrive twice. The joining member counts mismatches until it has caught up.
+/// Mismatches are expected while a member loads its data or synchronizes with a Java server. Java writes and sends
+/// snapshots while the tree is changing, so the member sees some changes twice until it has caught up.
 #[derive(Debug, Default)]
 pub(super) struct Digests {
     counts: BTreeMap<u8, i64>,
@@ -163,8 +163,7 @@ pub(super) fn on_disk(
         if role == Role::Silent {
             anyhow::bail!("{} does not answer at the end", member.name());
         }
-        // After a sync, the member has applied all committed transactions, and all applied transactions are on its
-        // disk.
+        // Send a `sync` to make sure that the member has applied all committed transactions and has them on disk.
         let mut session = Session::open(member.client(), SESSION_MS)?;
         session.must(&Op::Sync("/".to_owned()))?;
         // Closing the session creates one more transaction. `settle` below waits until all servers apply it.
@@ -180,8 +179,8 @@ pub(super) fn on_disk(
     let dumps = loader.dump(context, JavaVersion::Maven39, properties, &directories)?;
     let mut faults = Vec::new();
     let (mut names, mut cleaned) = (Vec::new(), Vec::new());
-    // Ignore temporary digest mismatches if a Java member may have been the leader. A Java leader sends its tree while
-    // writes continue, so even a zebu follower may have saved an inconsistent snapshot.
+    // Ignore temporary digest mismatches if a Java member may have been the leader. A Java leader sends its snapshot
+    // while the tree is still changing, so even a zebu follower may have stored a fuzzy snapshot.
     let java_may_have_led = ensemble
         .members()
         .iter()
@@ -193,9 +192,9 @@ pub(super) fn on_disk(
         }
         if log_file::has_repeats(&member.data().join("version-2"))? {
             if member.program() != Product::Zebu {
-                // Do not compare this server's files. If a Java 3.8 follower fails while joining a leader, it later
-                // logs some transactions a second time, in any order. Loading that log may produce a different tree
-                // (ZOOKEEPER-4394). The follower's in-memory tree has already been compared.
+                // Skip this Java server's files, because a log with duplicates may load as a different tree. A Java 3.8
+                // follower writes such a log after a failed attempt to join the leader (ZOOKEEPER-4394). The server's
+                // in-memory tree has already been compared.
                 context.announce(&format!(
                     "the disk of {} is left out: it has failed while it joined (ZOOKEEPER-4394)",
                     member.name()
@@ -241,8 +240,8 @@ pub(super) fn settle(ensemble: &Ensemble) -> Result<()> {
                     .find_map(|line| line.strip_prefix("Zxid: ").map(str::to_owned))
             })
             .collect();
-        // Ignore zxids that only mark the start of an epoch. A new leader reports such a zxid until its first
-        // transaction, even though it has the same transactions as its followers.
+        // Ignore zxids whose counter is 0. A new leader reports such a zxid until the first transaction of its epoch,
+        // so it would appear to differ from followers that have the same data.
         let begins_epoch = |zxid: &String| zxid.ends_with("00000000");
         let mut applied = zxids.iter().flatten().filter(|zxid| !begins_epoch(zxid));
         let first = applied.next();

@@ -20,7 +20,7 @@ pub(super) struct Step {
     pub(super) coming_back: Duration,
 }
 
-/// A time span, in nanoseconds on the same clock as the clients' records.
+/// A time span. Its endpoints are in nanoseconds, on the clock that timestamps the clients' operations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     /// Start of the period.

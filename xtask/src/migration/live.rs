@@ -125,7 +125,7 @@ impl Way<'_> {
         self.all_become(java)
     }
 
-    /// Restarts each member as `program`, the leader last.
+    /// Restarts the members one by one so that they all run `program`. The leader goes last.
     fn all_become(&mut self, program: Product) -> Result<()> {
         while let Some(next) = self.next(program)? {
             self.step(next, program)?;
@@ -133,8 +133,8 @@ impl Way<'_> {
         Ok(())
     }
 
-    /// Returns the index of the next member to restart as `program`, or `None` if all members already run it. The
-    /// leader is chosen only if no follower is left.
+    /// Returns the index of the next member to switch to `program`, or `None` if all members already run it. Followers
+    /// are switched before the leader.
     fn next(&mut self, program: Product) -> Result<Option<usize>> {
         let leader = self.all_is_well()?;
         let members = self.ensemble.members();
@@ -162,8 +162,8 @@ impl Way<'_> {
         }
     }
 
-    /// Waits until all members serve clients and the clients have made progress. Then stops a member and restarts it as
-    /// `program`.
+    /// Waits until all members are serving and the clients have completed some requests. Then stops one member and
+    /// starts `program` in its place.
     fn step(&mut self, index: usize, program: Product) -> Result<()> {
         let leader = self.all_is_well()?;
         let found = self.digests.settled(self.ensemble, leader);
@@ -216,8 +216,8 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // No restart may block writes for over 500 ms longer than a leader restart does in a Java-only ensemble. The first
-    // leader restart provides that baseline, because no server had been migrated yet.
+    // The baseline is how long writes were blocked during the first leader restart, when all servers still ran Java. No
+    // other restart may exceed this baseline by more than 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
     rows.iter()

@@ -154,7 +154,7 @@ pub(super) fn errors(member: &Member) -> Vec<String> {
 }
 
 fn is_error(line: &str, next: &str, is_java: bool) -> bool {
-    // Accept a missing exception line, because the server may have been stopped right after logging the `ERROR` line.
+    // The line that names the exception may be missing, if the server was stopped right after the `ERROR` line.
     let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || next.is_empty());
     line.contains(" ERROR ") && !(is_java && TOLERATED.iter().any(is_known))
 }

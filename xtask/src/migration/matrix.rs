@@ -176,7 +176,7 @@ impl Case {
         name
     }
 
-    /// Runs this test case and returns the faults found.
+    /// Runs this test case and returns the problems found.
     ///
     /// # Errors
     /// When the ensemble does not start serving clients, or clients make no progress.
@@ -212,8 +212,8 @@ impl Case {
         let mut setup = setup(self.local_sessions);
         let mut places = Place::loopback_free(count)?;
         setup.observers = (VOTERS..self.programs.len()).collect();
-        // Each member needs its own IP address with `observerMasterPort`, because all members listen on that port, and
-        // with Kerberos, because a member's principal is named after its address.
+        // Give each member its own IP address in two cases. With `observerMasterPort`, all members listen on the same
+        // port number. With Kerberos, each member's principal is derived from its address.
         if self.masters || self.protection.sasl == Sasl::Kerberos {
             for (place, last) in places.iter_mut().zip(1..) {
                 place.address = Ipv4Addr::new(127, 0, 0, last);
@@ -261,8 +261,8 @@ impl Case {
         more()?;
         for _ in 0..self.rounds {
             let mut victims: Vec<usize> = (0..self.programs.len()).filter(|index| *index != leader).collect();
-            // Keep the leader alive in tests that erase the followers' data. These tests send snapshots between zebu
-            // and Java, so the leader must remain the only server of its kind.
+            // Do not kill the leader in tests that wipe the followers. These tests check snapshot transfers between
+            // zebu and Java, so the leader must keep running a different implementation than its followers.
             if !self.wiped {
                 victims.push(leader);
             }
@@ -270,8 +270,7 @@ impl Case {
                 faults.extend(digests.unchanged(ensemble));
                 context.say(&format!("{}: kill {}", self.name(), ensemble.members()[victim].name()));
                 ensemble.member(victim).kill()?;
-                // While the killed member is down, all others must serve clients, including observers that were
-                // connected to it.
+                // All remaining members must serve clients, even observers that were connected to the killed member.
                 for other in (0..self.programs.len()).filter(|other| *other != victim) {
                     ensemble.member(other).wait_until_serving(SERVES_WITHIN)?;
                 }

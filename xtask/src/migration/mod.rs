@@ -115,7 +115,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
 /// The `migration` step: tests two mixed zebu/Java ensembles, killing each server once.
 ///
 /// # Errors
-/// When the program that loads data directories cannot be built.
+/// When `Dump.java`, which reads the data directories, cannot be compiled.
 pub fn step(context: &Context) -> Result<Tally> {
     let [old, new] = [JavaVersion::Debian38, JavaVersion::Maven39].map(Product::Java);
     let case = |programs: [Product; 3], local_sessions| matrix::Case {
@@ -154,7 +154,7 @@ pub fn step_with_strangers(context: &Context) -> Result<Tally> {
         requests: 150,
     };
     let cases = [
-        // Kill no servers in this case, because the `migration` step already tests crashes with the same mix.
+        // Zero rounds of kills, because the `migration` step already tests crashes with this combination of servers.
         case(&[old, new, zebu], false, 0),
         case(&[zebu, zebu, old], true, 1),
         case(&[zebu, old, new], false, 1),
@@ -202,7 +202,7 @@ fn run_cases(context: &Context, cases: &[matrix::Case]) -> Result<Tally> {
     Ok(run_parts(context, &parts(context, &loader, cases)))
 }
 
-/// A test case: its name, and a function that runs it in a folder and returns the faults found.
+/// A test case: its name, and a function that runs the test in a given folder and returns the problems found.
 type Part<'a> = (String, Box<dyn Fn(&Path) -> Result<Vec<String>> + Sync + 'a>);
 
 fn parts<'a>(context: &'a Context, loader: &'a Loader, cases: &'a [matrix::Case]) -> Vec<Part<'a>> {

@@ -20,7 +20,7 @@ QuorumLearner {
 "#;
 
 const REALM: &str = "EXAMPLE.COM";
-/// Service name in the members' Kerberos principals, where it precedes the host name.
+/// The service part of the members' Kerberos principals (`service/host`).
 const SERVICE: &str = "zkquorum";
 
 /// Whether the connections between members use TLS and SASL.
@@ -59,8 +59,8 @@ impl Protection {
         }
     }
 
-    /// Writes the required files into `dir`, which will contain the ensemble, and adds the settings for all members.
-    /// Returns the KDC that the members need while they run.
+    /// Writes the TLS and SASL files into the ensemble's directory `dir`, and adds the matching settings to `setup`.
+    /// With Kerberos, returns the KDC, which must be kept alive while the members run.
     ///
     /// # Errors
     /// When a file cannot be written, or the KDC does not start.
@@ -99,8 +99,8 @@ pub(super) const SASL_STEPS: [&str; 3] = [
 /// # Errors
 /// When the file cannot be written.
 pub(super) fn add_users(setup: &mut Setup, dir: &Path) -> Result<()> {
-    // Turn off FIPS mode, or Java servers will refuse to authenticate each other with passwords. As a side effect, this
-    // turns on host name verification for TLS connections.
+    // Disable FIPS mode, in which Java servers refuse to authenticate each other with passwords. Disabling it also
+    // enables host name verification for TLS connections.
     setup.lines.push("fips-mode=false".to_owned());
     let file = write(dir, "jaas.conf", JAAS)?;
     let properties = &mut setup.java.properties;

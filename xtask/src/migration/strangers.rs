@@ -38,8 +38,8 @@ pub(super) fn visit(ensemble: &Ensemble, leader: Product) -> Result<()> {
     write_by_left_connections(ensemble)
 }
 
-/// Checks that an invalid request disconnects no client other than its sender. The risk is that forwarding the request
-/// breaks a follower's connection to the leader. The follower would then drop all its clients.
+/// Checks that an invalid request disconnects no client other than its sender. If forwarding such a request cost a
+/// follower its connection to the leader, the follower would drop all its clients.
 fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
     let path = [&[0, 0, 0, 2][..], b"/x", &[0xff; 4]].concat();
     let requests = [
@@ -58,8 +58,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let program = member.program();
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
-        // Do not send the malformed `create` to Java members if Java 3.9 leads: the leader would reuse a zxid and stop
-        // committing, even in a Java-only ensemble. Sending it to zebu members is safe, as they do not forward it.
+        // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
+        // With such a leader, send this request only to zebu members, which do not forward it.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;
@@ -124,7 +124,7 @@ fn write_by_left_connections(ensemble: &Ensemble) -> Result<()> {
                 new + 1
             );
             let mut left = Session::open_within(addresses[old], SESSION_MS, PATIENCE)?;
-            // After this sync, both this server and the leader have applied the transaction that created the session.
+            // Sync first, so that both this server and the leader know about the new session before it moves.
             let (seen, _) = left.call(&Op::Sync("/".to_owned()))?;
             let renewed = Session::renew_within(addresses[new], left.ticket(), 0, PATIENCE)?;
             let mut renewed = renewed.with_context(|| format!("{name}: its session is over"))?;

@@ -59,7 +59,7 @@ impl Case {
         format!("{} learns from {}", self.learner.name(), self.leader.name())
     }
 
-    /// Runs this test case and returns the faults found.
+    /// Runs this test case and returns the problems found.
     ///
     /// # Errors
     /// When the ensemble does not start serving clients, or clients cannot write.
@@ -100,14 +100,14 @@ struct Course<'a> {
 
 impl Course<'_> {
     fn run(&mut self) -> Result<()> {
-        // The member under test starts out as the leader, because only a leader can log a transaction that no other
-        // member has.
+        // The member that will later be the learner starts as the leader. Testing TRUNC requires it to log a
+        // transaction that no other member has, and only a leader can do that.
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)?;
         self.write(&[0, 1, 2])?;
         self.learn_after(Way::Trunc, &[], Self::lead_alone)?;
         self.lead_again()?;
-        // Leave the learner with an uncommitted transaction again, but commit writes in a new epoch before it rejoins.
-        // Expect a snapshot, because neither zebu nor Java leaders truncate across epochs.
+        // As above, the learner has an uncommitted transaction, but now the other members commit writes in a new epoch
+        // before it rejoins. Neither zebu nor Java leaders truncate across epochs, so expect a snapshot.
         self.learn_after(Way::Snap, &[0, 1], Self::lead_alone)?;
         self.learn_after(Way::Diff, &[0, 1], |course| course.ensemble.member(LEARNER).kill())?;
         self.learn_after(Way::Snap, &[0, 1], |course| {
@@ -133,9 +133,9 @@ impl Course<'_> {
         self.ensemble.start_led_by(LEARNER, SERVES_WITHIN)
     }
 
-    /// Checks that the leader synchronizes a restarted learner with the expected method: DIFF, SNAP or TRUNC. First
-    /// calls `happen`, which must set up the scenario and leave the learner stopped. Clients then write through the
-    /// members listed in `others`. Finally, restarts the learner and reads from its log which method was used.
+    /// Checks that the leader synchronizes a restarted learner with the expected method: DIFF, SNAP or TRUNC. The
+    /// callback must set up the scenario and leave the learner stopped. This function then sends writes to the members
+    /// in `others`, restarts the learner, and finds the method used in the learner's log output.
     fn learn_after(&mut self, way: Way, others: &[usize], happen: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
         self.context.say(&format!("{}: {way:?}", self.name));
         happen(self)?;
@@ -157,8 +157,8 @@ impl Course<'_> {
         Ok(())
     }
 
-    /// Makes the current leader log a transaction that no other member receives. Then kills all three members and
-    /// restarts the two followers. The leader must be [`LEARNER`], which will later rejoin as a follower.
+    /// Makes the leader log a transaction that no follower receives, then kills all three members and restarts only the
+    /// followers. Call this while member [`LEARNER`] is the leader. It will later rejoin as a follower.
     fn lead_alone(&mut self) -> Result<()> {
         let mut session = Session::open(self.ensemble.members()[LEARNER].client(), SESSION_MS)?;
         // Pause the other members, so that they do not read the transaction. When they are killed later, the kernel
@@ -269,7 +269,7 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Match zebu's log lines by field names, not by wording. For example, `to=` in a warning marks a truncation.
+        // Recognize zebu's log lines by their fields rather than their text: a warning with a `to=` field means TRUNC.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
             let trunc = has(&["WARN", " to=0x"]);

@@ -147,7 +147,7 @@ fn the_architecture_names_every_crate_folder() {
     let mut findings = Vec::new();
     for package in tree::packages() {
         let path = package.folder.strip_prefix(tree::root()).unwrap();
-        // `ARCHITECTURE.md` must mention the package's top folder, ignoring `crates/`. For `crates/a/b`, that is `a`.
+        // Find the folder name that `ARCHITECTURE.md` must mention: `a` for a package in `crates/a/b` or in `a/b`.
         let path = path.strip_prefix("crates").unwrap_or(path);
         let folder = path.components().next().unwrap().as_os_str().to_str().unwrap();
         let named = [format!("`{folder}`"), format!("`{folder}/`"), format!("/{folder}")];

@@ -55,7 +55,7 @@ fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     follow(root, &folder, tests, reached);
 }
 
-/// Marks `file` as used, and recursively the files of its submodules. The submodules are looked up in `folder`.
+/// Marks `file` as used, then recurses into its submodules, whose files are looked up in `folder`.
 fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     // Skip missing files. The compiler reports them, unless a `cfg` attribute excludes the module.
     if file.exists() && reached.insert(file.to_path_buf()) {
@@ -64,8 +64,8 @@ fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathB
     }
 }
 
-/// Finds the `mod` declarations in `items`, and marks their files as used. A module's file is normally looked up in
-/// `folder`. If the module has a `#[path]` attribute, that path is relative to the directory given as `beside`.
+/// Finds the `mod` declarations in `items`, and marks their files as used. The files are looked up in `folder`, except
+/// that `#[path]` attributes are resolved against the directory `beside`.
 fn follow_items(items: &[Item], beside: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     for item in items {
         let Item::Mod(module) = item else { continue };

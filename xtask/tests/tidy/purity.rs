@@ -114,7 +114,7 @@ fn compiled() -> Vec<Artifact> {
     for package in pure_packages() {
         command.args(["--package", &package.name]);
     }
-    // Passing `--target` makes cargo build macros and build scripts in a separate folder from the libraries.
+    // With `--target`, cargo puts proc macros and build scripts in a separate folder, so they can be filtered out.
     command.args(["--target", &host]);
     // Use a separate target folder: this test runs inside a cargo process that may hold the lock on the usual one.
     let target = Workspace::locate().target().join("tidy");

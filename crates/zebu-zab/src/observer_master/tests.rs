@@ -238,7 +238,7 @@ fn proposals_from_the_followers_synchronization_reach_observers_when_committed()
     );
     let (first, second) = (zxid(2, 1), zxid(2, 2));
     assert_eq!(follower.hear(proposal(second)), vec![]);
-    // The observer receives the commit whether or not it has acknowledged the history.
+    // The follower forwards commits to the observer both before and after the observer acknowledges `NEWLEADER`.
     assert_eq!(
         follower.hear(LeaderMessage::Commit { zxid: first }),
         vec![say(inform(first))]

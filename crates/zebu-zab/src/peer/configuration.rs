@@ -12,14 +12,15 @@ impl Peer {
         }
     }
 
-    /// Makes `config`, the newest configuration still in the transaction history, the proposed configuration again.
+    /// Falls back to `config` as the proposed configuration after a later change has been lost from the log.
     ///
-    /// Call this when a later change has been lost from the log ([`Members::has_unlogged`]). Do so before calling
-    /// [`Peer::settled`] or [`Peer::truncated`], which discard the lost change.
+    /// `config` must be the newest configuration that is still in the transaction history. Detect the loss with
+    /// [`Members::has_unlogged`], and call this method before [`Peer::settled`] or [`Peer::truncated`] discards the
+    /// lost change.
     ///
-    /// A server remembers only one proposed configuration at a time. Suppose that change A is logged, and change B then
-    /// replaces A as the proposed configuration but is lost from the log. Simply discarding B would leave the server
-    /// with neither. Yet A may have been committed, so the server must not lead without a quorum of A's voters.
+    /// The fallback is needed because a server remembers only the latest proposed change. If change B follows change A
+    /// and is then discarded, the server would know neither. It could then become leader without a quorum of A's
+    /// voters, even though A may have been committed.
     pub fn config_logged(&mut self, config: Arc<QuorumConfig>, out: &mut Effects) {
         if config.version > self.config.members.committed().version {
             self.config_proposed(config, out);
@@ -52,12 +53,11 @@ impl Peer {
         was_observer != is_observer
     }
 
-    /// Handles a possibly uncommitted configuration change that another server has reported. During an election, this
-    /// server needs to know the new configuration's voters in order to follow a leader elected by them.
+    /// Handles a configuration change that another server has reported and that may not be committed yet.
     ///
-    /// Java ZooKeeper servers do not exchange uncommitted changes, so a Java ensemble can get stuck when only the new
-    /// voters can form a quorum. Those voters elect a leader, but servers that are unaware of the change ignore that
-    /// leader.
+    /// The voters of the new configuration may elect a leader, and this server can follow that leader only if it knows
+    /// about the change. Java ZooKeeper servers do not exchange uncommitted changes, so those that missed the change
+    /// ignore such a leader. A Java ensemble can therefore get stuck when only the new voters can form a quorum.
     pub fn change_reported(&mut self, config: &Arc<QuorumConfig>, now: Millis, out: &mut Effects) {
         let is_looking = self.config.members.is_dynamic() && matches!(self.role, Role::Looking(_));
         if is_looking && self.config.members.record_reported(config) {

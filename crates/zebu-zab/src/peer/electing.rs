@@ -44,8 +44,8 @@ impl Peer {
         });
     }
 
-    /// Sets whether this server yields to candidates whose data is as recent as its own. Yielding is useful when, for
-    /// example, the disk is nearly full. Takes effect in the next election.
+    /// Sets whether this server prefers not to lead, for example because its disk is nearly full. If set, the server
+    /// votes for any other candidate whose data is at least as recent as its own. Takes effect in the next election.
     pub const fn yield_leadership(&mut self, yields: bool) {
         self.yields = yields;
     }
@@ -78,10 +78,10 @@ impl Peer {
         self.note_elsewhere(from, notification, out);
     }
 
-    /// Makes a new leader step down early if one of its supporters has started another election. This applies only
-    /// after the leader has waited longer than `maxTimeToWaitForEpoch` for the voters to report their epochs. By then,
-    /// the leader is unlikely to get a quorum, and a new election is faster than waiting for `initLimit` to expire
-    /// (ZOOKEEPER-3109).
+    /// Makes a newly elected leader step down early if one of its supporters has started another election.
+    ///
+    /// This happens only if the leader has already waited longer than `maxTimeToWaitForEpoch` for a quorum. Such a
+    /// leader is unlikely to get one, so there is no point in waiting for `initLimit` to expire (ZOOKEEPER-3109).
     ///
     /// Source: `Leader.reportLookingSid`.
     fn note_disloyal(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {
@@ -99,16 +99,16 @@ impl Peer {
         }
     }
 
-    /// Tracks which voters have switched their support from this newly elected leader to another server. If too few are
-    /// left for a quorum, the leader steps down at once. Java ZooKeeper instead waits for `initLimit` to expire.
+    /// Makes a newly elected leader step down at once if so many voters have switched to another server that it can no
+    /// longer get a quorum. Java ZooKeeper instead waits for `initLimit` to expire.
     fn note_elsewhere(&mut self, from: Sid, notification: &Notification, out: &mut Effects) {
         let Role::Leading(leader) = &mut self.role else { return };
         if leader.established().is_some() || !self.config.members.is_voter(from) {
             return;
         }
         let is_elsewhere = match notification.state {
-            // Within an election round, a voter only ever switches to a higher-ranked candidate. So a voter whose
-            // candidate outranks this server will not vote for this server again.
+            // A voter has abandoned this server if it has moved on to a later round or to a higher-ranked candidate.
+            // Within a round, voters never switch back to a lower-ranked candidate.
             PeerState::Looking => {
                 let order = notification.vote.order(&self.election.decided_vote());
                 (notification.round, order) > (self.election.round(), Ordering::Equal)

@@ -86,8 +86,8 @@ fn settles_at(peer: &mut Peer, now: Millis, from: i64, notification: &Notificati
     out.iter().any(|effect| matches!(effect, Effect::Settle { .. }))
 }
 
-/// Found by chaos tests: an elected server could no longer reach a quorum, but still waited out `initLimit` before
-/// starting a new election.
+/// Regression test for a bug found by the chaos tests: a newly elected leader that could no longer get a quorum still
+/// waited for `initLimit` to expire before starting a new election.
 #[test]
 fn an_elected_server_restarts_the_election_when_no_quorum_is_possible() {
     let mut peer = elected();
@@ -107,8 +107,8 @@ fn an_elected_server_restarts_the_election_when_no_quorum_is_possible() {
     assert!(settles(&mut peer, 2, &says(PeerState::Looking, 2, 3)));
 }
 
-/// Found by the simulator: an elected server waited for followers until `initLimit` had passed, although the other
-/// voters had agreed on a better leader.
+/// Regression test for a bug found by the simulator: a newly elected leader kept waiting for followers until
+/// `initLimit` expired, although the other voters had switched to a higher-ranked candidate.
 #[test]
 fn an_elected_server_restarts_the_election_when_voters_prefer_another() {
     let mut peer = elected();
@@ -131,8 +131,8 @@ fn member_lists_from_peers_are_ignored_when_reconfiguration_is_disabled() {
     assert_eq!(peer.members().committed(), members().committed());
 }
 
-/// An elected server is still waiting for a quorum when one of the servers that voted for it starts a new election. The
-/// elected server gives up leadership, but only once its timeout has passed (ZOOKEEPER-3109).
+/// A newly elected leader is still waiting for a quorum when one of its supporters starts another election. The leader
+/// must step down, but only if it has already waited longer than `maxTimeToWaitForEpoch` (ZOOKEEPER-3109).
 #[test]
 fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     let looking = says(PeerState::Looking, 1, 1);
@@ -165,8 +165,8 @@ fn an_elected_server_gives_up_after_a_while_when_a_supporter_leaves() {
     assert!(!settles_at(&mut peer, late, 2, &looking));
 }
 
-/// This server's log ends with a configuration change. A new leader sends TRUNC, which removes the change. The leader
-/// then fails while this server is logging later transactions. The removed change must not come back.
+/// A server must forget a configuration change that a new leader has removed from its log with TRUNC. The change must
+/// stay forgotten even if that leader fails while the server is logging later transactions.
 #[test]
 fn a_change_that_was_cut_off_the_log_is_forgotten() {
     let zxid = |epoch: i64, counter: i64| Zxid(epoch << 32 | counter);
@@ -223,7 +223,8 @@ fn a_change_that_was_cut_off_the_log_is_forgotten() {
     );
 }
 
-/// The other servers were wiped or restored from a backup. Only this server still has the original data.
+/// A server must not join a leader whose epoch is older than the server's last transaction. This can happen when the
+/// other servers were wiped or restored from a backup, so that only this server still has the original data.
 #[test]
 fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     let own = OwnHistory {
@@ -239,11 +240,11 @@ fn a_server_does_not_join_a_leader_of_an_earlier_epoch_than_its_data() {
     }
 }
 
-/// A server whose latest epoch has no transactions must join a leader that reports an earlier epoch, because the leader
-/// may need the server for a quorum.
+/// A server must join a leader that reports an older epoch, provided that the server has no transactions from a newer
+/// epoch. Otherwise the leader might never get a quorum.
 ///
-/// Here the server saved epoch 9, but that epoch's leader failed before a quorum had saved it. The next leader is still
-/// in epoch 8, and reports that epoch in its votes until a quorum has joined.
+/// In this test, the server has saved epoch 9, but the leader of epoch 9 failed before a quorum did so. The next leader
+/// never saved epoch 9, so its votes report epoch 8 until a quorum has joined it.
 #[test]
 fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     let own = OwnHistory {
@@ -258,11 +259,12 @@ fn a_server_joins_the_next_leader_after_an_epoch_without_transactions() {
     }
 }
 
-/// A server that prefers not to lead (for example, because its disk is nearly full) normally sends empty votes. But if
-/// a leader has rejected the server, the vote sent to that leader must carry the server's epoch and last zxid.
+/// A server that prefers not to lead normally votes for no candidate at first, so its votes carry no epoch or zxid.
+/// However, it must send both values to a leader that has rejected it.
 ///
-/// Here the leader of epoch 8 rejects server 1, the only server that has accepted epoch 9. The leader should step down
-/// to allow a new election, but first needs the vote as proof that server 1 has no data from a later epoch.
+/// In this test, the leader of epoch 8 rejects server 1 for having accepted epoch 9, which no other server has
+/// accepted. Server 1 can rejoin only after a new election. The leader will not step down for that election until
+/// server 1's vote proves that server 1 has no data from a later epoch.
 #[test]
 fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     let own = OwnHistory {
@@ -296,9 +298,10 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
 }
 
-/// A server that has lost its data must claim an empty history in elections until it has stored the leader's whole
-/// history. Here that history includes a proposal from the new epoch, which is logged only after the epoch is saved.
-/// The server must therefore wait until the proposal is durable, not just the epoch.
+/// A server that has lost its data is not trusted in elections until it has stored the leader's whole history.
+///
+/// In this test, the history includes a proposal from the new epoch. The server saves the epoch first and logs the
+/// proposal afterwards, so it must remain untrusted until the proposal is durable too.
 #[test]
 fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let own = OwnHistory {
@@ -335,7 +338,7 @@ fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     assert!(peer.is_trusted());
 }
 
-/// Returns server 1 after it has learned that server 3 is leading and server 2 is following. Both report `epoch`.
+/// Creates server 1 and delivers votes from the leader (server 3) and a follower (server 2), both in `epoch`.
 fn meets_leader_of(epoch: i64, own: OwnHistory, is_untrusted: bool) -> Peer {
     let config = PeerConfig {
         is_untrusted,

@@ -205,8 +205,8 @@ fn newest(folder: &Path, prefix: &str) -> Result<PathBuf> {
     files(folder, prefix)?.pop().with_context(|| format!("no {prefix}*"))
 }
 
-/// Picks a log file to damage: the largest, not counting the oldest and the two newest. This avoids files with few or
-/// no transactions, which are common because servers are often killed just after starting.
+/// Picks the largest log file other than the oldest and the two newest. Size matters because the test often kills the
+/// server just after startup, which leaves many log files with few or no transactions to damage.
 fn middle(folder: &Path) -> Result<PathBuf> {
     let logs = files(folder, "log.")?;
     ensure!(logs.len() >= FILES_MIN, "only {} log files", logs.len());

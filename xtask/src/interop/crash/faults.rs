@@ -24,8 +24,8 @@ const SETUP: Setup = Setup {
     separate_log: true,
 };
 
-/// A configuration in which the log reaches the file size limit before any snapshot is taken. A snapshot is larger than
-/// the log and would otherwise reach the limit first.
+/// A configuration without snapshots, for testing a log file that hits the file size limit. Snapshots are larger than
+/// log files, so they would hit the limit first.
 const SETUP_WITHOUT_SNAPSHOTS: Setup = Setup {
     name: "failing disk without snapshots",
     lines: &["snapCount=1000000", "preAllocSize=16", "txnLogSizeLimitInKb=64"],
@@ -51,7 +51,7 @@ struct Fault {
     faults: &'static str,
     /// Maximum file size in bytes; 0 for no limit.
     file_bytes: u32,
-    /// Acceptable exit codes. A fault has several if, depending on timing, it can hit different files.
+    /// Acceptable exit codes. There is more than one if timing determines which file the fault hits.
     codes: &'static [i32],
     /// Strings that the error message must contain: where the error occurred, its cause, and how to fix it.
     words: &'static [&'static str],
@@ -98,8 +98,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of the log fails",
         when: When::Serving,
-        // Fail the ninth fsync of the log folder. The server syncs it a few times at startup, and twice for each new
-        // log file.
+        // Fail the ninth fsync of the log folder, so that the failure occurs under load. The first few fsyncs happen at
+        // startup, and each new log file adds two more.
         faults: "sync:/log/version-2$:9:once:EIO",
         file_bytes: 0,
         codes: &[11],
@@ -140,8 +140,8 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of snapshots fails",
         when: When::Serving,
-        // Two exit codes are possible: 10 if the fsync fails while a snapshot is being saved, or 11 (log error) if it
-        // fails while `zebu.expected-log` is being saved to the same folder.
+        // The exit code depends on which file is being saved in this folder when the fsync fails: 10 for a snapshot, or
+        // 11 (log error) for `zebu.expected-log`.
         faults: "sync:/data/version-2$:4:once:EIO",
         file_bytes: 0,
         codes: &[10, 11],

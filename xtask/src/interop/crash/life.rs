@@ -53,9 +53,9 @@ const IN_FLIGHT_BYTES: u64 = 100_000;
 const SERVER: u8 = 1;
 /// Minimum number of acknowledged writes before a test damages the log.
 const ENOUGH_WRITES: u64 = 300;
-/// Minimum number of acknowledged writes after the log record that a test damages. A server that loses these writes
-/// falls behind its clients' last zxid and must reject them. If too few writes were lost, the zxids used to open and
-/// close sessions after the restart would close that gap.
+/// Minimum number of acknowledged writes that must follow the log record that a test damages. After losing them, the
+/// server must reject clients that have seen a newer zxid. Opening and closing sessions also advances the server's
+/// zxid, so after a smaller loss the server could catch up and accept those clients.
 const LATER_WRITES: usize = 12;
 /// Exit code of a server that finds its data directory damaged.
 const DATA_DIRECTORY_CODE: i32 = 3;
@@ -156,7 +156,8 @@ impl Life {
             config = config.line(format!("dataLogDir={}", dir.path().join("log").display()));
         }
         let server = Server::start(workspace, Product::Zebu, dir.path(), &config)?;
-        // The requests in flight must fit into the socket buffers, because a client does not read while it writes.
+        // Limit the requests in flight to what fits in the socket buffers. Otherwise, a client could block while
+        // sending and never get to read the replies.
         let fitting = (IN_FLIGHT_BYTES / setup.value_bytes_max).max(2);
         let habits = CLIENTS.map(|habits| Habits {
             filling: setup.value_bytes_max,
@@ -222,8 +223,8 @@ impl Life {
         };
         let stop_ms = self.random.below(20);
         let mut server = self.server.take().ok_or_else(|| anyhow!("no server runs"))?;
-        // Reconnect all clients. A rejection fails the test, because their sessions should still be valid and the
-        // server should have all the data that they have seen.
+        // Reconnect all clients. The server must accept every one: no session should have expired, and no client should
+        // have seen a newer zxid than the server has.
         self.load.connect(SERVER, server.address())?;
         let before = self.load.records().len();
         self.last_status = self.load.during(|_| {
@@ -232,7 +233,8 @@ impl Life {
             server.process().ended()
         })?;
         if end == End::Stop {
-            // On a graceful stop, the server must reply to every request that it carries out.
+            // During a graceful stop, the server must reply to every request that it executes. Mark requests without a
+            // reply as rejected, so that the checker reports any that took effect.
             for record in &mut self.load.records_mut()[before..] {
                 if record.outcome == Outcome::Unknown {
                     record.outcome = Outcome::Rejected { code: 0 };
@@ -289,8 +291,8 @@ impl Life {
         Ok(())
     }
 
-    /// Kills the server, damages its files, and checks how it reacts on restart. If it refuses to start, the files are
-    /// restored from a backup. Finally, verifies the data and returns the server's message about the damage.
+    /// Kills the server, damages its files, restarts it and verifies its data. If the server refuses to start, first
+    /// restores the files from a backup. Returns the message in which the server reported the damage.
     pub(super) fn damage(&mut self, harm: fn(&Path) -> Result<String>, expected: Expected) -> Result<String> {
         self.load_until(End::Kill)?;
         let data = self.dir.path().join("data");
@@ -399,8 +401,8 @@ impl Life {
         self.folder(if self.separate_log { "log" } else { "data" })
     }
 
-    /// Removes acknowledged writes from the log. The checker must report the loss, and the server must reject clients
-    /// that have seen newer data. Returns the violations found.
+    /// Removes acknowledged writes from the log, and returns the violations that the checker reports. Fails if the
+    /// checker misses the loss, or if the server accepts clients that have seen the lost writes.
     pub(super) fn lose_writes(mut self) -> Result<String> {
         self.last_acknowledged()?.cut()?;
         self.start()?;
@@ -438,9 +440,9 @@ impl Life {
         Ok(said.lines().last().unwrap_or_default().to_owned())
     }
 
-    /// Returns the location of an acknowledged write in the middle of the newest log file, for a test to damage.
-    /// Repeatedly kills the server under load until such a record exists. The first and last records are unsuitable: a
-    /// damaged first record makes the file look empty, and a damaged last record looks like a torn write.
+    /// Finds an acknowledged write in the middle of the newest log file, for a test to damage. Repeats rounds of load
+    /// and SIGKILL until there is one. Damaging the first record would only make the file look empty, and damaging the
+    /// last would look like a torn write.
     fn last_acknowledged(&mut self) -> Result<log_file::Place> {
         while self.figures.acknowledged < ENOUGH_WRITES {
             self.round_with(End::Kill)?;

@@ -1,5 +1,5 @@
-//! Dumps a data directory (as loaded by Java) and a running server (as seen by a client) in the same text format, for
-//! comparison.
+//! Dumps the contents of data directories and of running servers in one text format, so that they can be compared.
+//! Directories are loaded with Java ZooKeeper's classes, and servers are read through a client session.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -38,8 +38,8 @@ impl Dump {
             self.files.insert(about.to_owned(), said.to_owned());
             return;
         }
-        // For ephemeral nodes, use the whole line as the key, because a session can own several. Every other kind of
-        // line occurs only once for each node or session.
+        // A session has one `ephemeral` line per node that it owns, so only the whole line is a unique key. Every other
+        // kind of line occurs only once per node or session.
         let (key, value) = match kind {
             "ephemeral" => (line.to_owned(), String::new()),
             "digest" | "zxid" | "refused" => (kind.to_owned(), line.to_owned()),

@@ -27,8 +27,8 @@ const SHORT_MS: i32 = 1_000;
 const CROWD: u64 = 4;
 /// Number of transactions per client.
 const CROWD_WRITES: u64 = 250;
-/// Time limit for a server to delete empty containers and nodes whose TTL or session has expired. A JVM can be slow on
-/// a loaded machine.
+/// Time limit for a server to delete empty containers, expired TTL nodes and the ephemeral nodes of expired sessions. A
+/// JVM can be slow on a loaded machine.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
 /// How often to check whether the server has deleted an expired node.
 const POLL: Duration = Duration::from_millis(50);
@@ -38,8 +38,8 @@ const POLL: Duration = Duration::from_millis(50);
 pub(super) enum Lists {
     /// A new ACL each time.
     New,
-    /// Reuse an ACL that other nodes already have, to avoid a race in Java ZooKeeper. Java writes a snapshot's ACL
-    /// table before its nodes. If a client adds a new ACL in between, no Java server can load the snapshot.
+    /// An ACL that other nodes already use. This avoids a race in Java ZooKeeper: if a new ACL is created after a
+    /// snapshot's ACL table is written but before its nodes are, no Java server can load that snapshot.
     Known,
 }
 
@@ -79,8 +79,8 @@ impl Load {
         Ok(())
     }
 
-    /// Makes one change of every kind, in sequence. Then waits until the server has deleted empty containers and nodes
-    /// whose TTL or session has expired.
+    /// Performs each kind of write once. Then waits until the server has deleted the empty containers, the expired TTL
+    /// nodes and the ephemeral nodes of expired sessions.
     pub(super) fn everything(&mut self, address: SocketAddr) -> Result<()> {
         self.hop += 1;
         let root = format!("/hop{}", self.hop);
@@ -131,7 +131,7 @@ impl Load {
 
     /// Closes a session that was opened before this server started. Its ephemeral nodes must disappear.
     fn close_an_earlier_session(&mut self, address: SocketAddr) -> Result<()> {
-        // The three newest sessions were opened on the current server. If there are no others, close nothing.
+        // Do nothing if the only open sessions are the three that were just opened on the current server.
         if self.kept.len() <= LONG_MS.len() {
             return Ok(());
         }
@@ -192,8 +192,8 @@ impl Load {
             for (number, session) in (0..).zip(sessions) {
                 let root = format!("{root}/{number}");
                 scope.spawn(move || {
-                    // Ignore errors, which mean that the server was killed. Its data is checked later, so the number of
-                    // successful writes does not matter.
+                    // Writes start to fail once the server is killed, so ignore errors. The later checks of the data
+                    // directory do not depend on how many writes succeeded.
                     let _ = one_of_the_crowd(session, &root, number, lists, acknowledged);
                 });
             }
@@ -327,8 +327,8 @@ fn transactions(session: &mut Session, root: &str) -> Result<()> {
     Ok(())
 }
 
-/// Sets a quota and creates nodes that count towards it. The server updates the node that tracks quota usage directly,
-/// without a transaction.
+/// Sets a quota and creates nodes that count towards it. Quotas are a special case because the server updates their
+/// usage counters (`zookeeper_stats`) without logging a transaction.
 fn quota(session: &mut Session, root: &str) -> Result<()> {
     let counted = format!("{root}/quota");
     session.must(&Op::create(&counted, "counted"))?;

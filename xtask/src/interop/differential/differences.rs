@@ -1,4 +1,4 @@
-//! Compares a driver's output for zebu with its output for Java, and reads the list of allowed differences.
+//! Compares what a client program prints when run against zebu and against Java, allowing for known differences.
 
 use std::cell::Cell;
 use std::fmt;
@@ -214,7 +214,7 @@ fn matches(pattern: &str, text: &str) -> bool {
         return false;
     };
     let mut pieces: Vec<&str> = rest.split('*').collect();
-    // The last part of the pattern must match the end of the string. `split` always returns at least one part.
+    // The text must end with whatever follows the last `*`. `pieces` is never empty.
     let end = pieces.pop().unwrap_or("");
     for piece in pieces {
         match text.split_once(piece) {

@@ -17,10 +17,10 @@ use zebu_testkit::process::tail;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 use zebu_testkit::workspace::Workspace;
 
-/// Time limit for a driver. The slowest one takes half a minute on a loaded machine. Each individual wait within a
-/// driver is limited to 20 seconds.
+/// Time limit for one run of a client program. The slowest program takes half a minute on a loaded machine. The
+/// programs themselves time out after waiting 20 seconds for any single event.
 const DRIVER_WITHIN: Duration = Duration::from_secs(300);
-/// How often to check whether a driver has exited.
+/// How often to check whether a client program has exited.
 const POLL: Duration = Duration::from_millis(20);
 /// Tick length in milliseconds, unless the server configuration (profile) sets another.
 const TICK_MS: u32 = 500;
@@ -35,11 +35,11 @@ const RAW_PROFILES: &[&str] = &["full", "fresh", "plain", "enforce", "open", "re
 #[derive(Debug)]
 pub(super) struct Driver {
     name: String,
-    /// The part of the driver's command line before the server address.
+    /// The client program's command line, without the server address.
     program: Vec<OsString>,
-    /// The server configurations that the driver needs, named after their files in `interop/drivers/profiles`.
+    /// The server configurations to run this program against, named after their files in `interop/drivers/profiles`.
     profiles: &'static [&'static str],
-    /// Whether the driver takes the server configuration's name as an argument after the address.
+    /// Whether the client program expects the name of the server configuration after the server address.
     takes_profile: bool,
 }
 
@@ -103,7 +103,7 @@ fn go(context: &Context, source: &Path, built: &Path) -> Result<Driver> {
     Ok(client("go", program))
 }
 
-/// Returns the definition of a driver whose only argument is the server's address.
+/// Describes a client program whose only argument is the server's address.
 fn client(name: &str, program: PathBuf) -> Driver {
     Driver {
         name: name.to_owned(),
@@ -131,17 +131,17 @@ impl Driver {
         &self.name
     }
 
-    /// Returns the server configurations that the driver needs.
+    /// Returns the server configurations to run this client program against.
     pub(super) fn profiles(&self) -> &'static [&'static str] {
         self.profiles
     }
 
     /// Runs this client program against a new server with the configuration `profile`, and returns its output.
     ///
-    /// If the driver fails, the failure is reported as an extra scenario, and the scenarios before it still count.
+    /// If the program fails, its output so far is kept, and the failure is appended as an extra scenario.
     ///
     /// # Errors
-    /// When the server or the driver cannot be started.
+    /// When the server or the program cannot be started.
     pub(super) fn ask(&self, workspace: &Workspace, product: Product, profile: &str) -> Result<String> {
         let dir = tempfile::tempdir().context("no temporary folder")?;
         let server = Server::start(workspace, product, dir.path(), &server_config(workspace, profile)?)?;

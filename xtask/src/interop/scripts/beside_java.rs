@@ -48,8 +48,8 @@ const CALLS: &[Call] = &[
     ("zkServer.sh", "status CFG", ""),
 ];
 
-/// Ways to configure the client port. `zkServer.sh status` must find the port in each case. The fields are: lines to
-/// add to `zoo.cfg`, the dynamic configuration file, and `myid`. `DIR` is a placeholder for the files' directory.
+/// Configurations in which `zkServer.sh status` must find the client port. Each entry is (extra `zoo.cfg` lines,
+/// contents of the dynamic configuration file, contents of `myid`). `DIR` stands for the directory of these files.
 const PLACES: &[(&str, &str, &str)] = &[
     ("server.1=localhost:1:2;PORT", "", "1"),
     ("server.1=localhost:1:2:participant;[::1]:PORT", "", "1"),
@@ -87,8 +87,8 @@ pub(super) fn run(context: &Context, here: &Path) -> Result<Tally> {
     Ok(tally)
 }
 
-/// Links Debian's scripts into a folder with a replacement `zkEnv.sh`, because the packaged `zkEnv.sh` refers to system
-/// directories.
+/// Creates a folder with symlinks to Debian's scripts and a custom `zkEnv.sh`. Debian's own `zkEnv.sh` would make the
+/// scripts use system directories.
 fn java_scripts(context: &Context, home: &Path) -> Result<PathBuf> {
     let bin = home.join("bin");
     fs::create_dir(&bin)?;
@@ -150,7 +150,7 @@ fn transcript(scripts: &Path) -> Result<Vec<String>> {
         };
         // Java 3.8 prints no zxid.
         let out = out.replace(" zxid: -1\n", "\n");
-        // Java's zkCli may exit before its event thread has printed these events, so ignore them.
+        // Remove the connection events that Java's zkCli prints unreliably: it may exit before its event thread runs.
         let mut out = out.replace(&event("Closed"), "");
         if words_as_written.ends_with("nosuch") {
             out = out.replace(&event("SyncConnected"), "");

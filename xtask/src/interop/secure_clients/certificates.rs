@@ -10,8 +10,8 @@ use crate::context::Context;
 
 /// Days until the certificates expire.
 const DAYS: &str = "2";
-/// The portion of the distinguished name that is the same in all certificates. Its special characters reveal whether a
-/// server formats names as Java does.
+/// The part of the distinguished name that all certificates share. It contains an umlaut and a comma, to test that zebu
+/// formats special characters as Java does.
 const ORGANIZATION: &str = "/L=München/O=Acme, Inc.";
 
 /// A certificate authority for tests. Its own certificate is `ca.pem`. Issuing a certificate for `server`, for example,

@@ -34,7 +34,7 @@ const AGREED_WITHIN: Duration = Duration::from_secs(60);
 const SEEN_WITHIN: Duration = Duration::from_secs(15);
 /// Maximum delay between requesting a change and killing a member, in milliseconds.
 const KILLED_WITHIN_MS: u64 = 60;
-/// The errors that zebu and Java, respectively, log when a removed server is restarted. Crash tests tolerate them.
+/// Errors logged by a removed server that is restarted: first zebu's, then Java's. Tests with crashes tolerate them.
 const REFUSALS: [&str; 2] = [
     "it has left the ensemble or has not joined it yet",
     "not in the peer list",
@@ -83,8 +83,8 @@ pub(super) struct Course<'a> {
 }
 
 impl<'a> Course<'a> {
-    /// Prepares the membership changes for an ensemble that has not been started yet. Members that join later are
-    /// removed from `ensemble` until it is time for them to join.
+    /// Sets up the test for an ensemble that has not been started yet. Only the initial members stay in `ensemble`; the
+    /// others are set aside until they are due to join.
     pub(super) fn new(context: &'a Context, case: &Case, mut ensemble: Ensemble, seed: u64) -> Self {
         let later: Vec<u8> = ensemble.members()[FOUNDERS..].iter().map(Member::sid).collect();
         let waiting = later.into_iter().filter_map(|sid| ensemble.take(sid)).collect();
@@ -187,7 +187,7 @@ impl<'a> Course<'a> {
         })
     }
 
-    /// Returns the id of a random member, excluding the member whose id is given in `not`.
+    /// Returns the id of a random member other than the given one.
     fn other_than(&mut self, not: u8) -> u8 {
         let members = self.ensemble.members().iter().map(Member::sid);
         let others: Vec<u8> = members.filter(|sid| *sid != not).collect();
@@ -231,8 +231,7 @@ impl<'a> Course<'a> {
         Ok(())
     }
 
-    /// Waits until all members are serving, one is the leader, the rest are synchronized, and clients have made
-    /// progress.
+    /// Waits until all members are serving and synchronized with the leader, and clients have completed more requests.
     fn settle(&mut self, progress: &Progress<'_>) -> Result<()> {
         let leader = self.ensemble.wait_until_all_serve(SERVES_WITHIN)?;
         let expected = i64::try_from(self.ensemble.members().len() - 1)?;
@@ -360,7 +359,7 @@ impl<'a> Course<'a> {
         Ok(answered)
     }
 
-    /// Returns the leader's index in a list made up of the current members followed by `leavers`.
+    /// Returns the leader's index among the current members and the departing servers (`leavers`), in that order.
     fn leader_of_all(&self, leavers: &[Member]) -> Option<usize> {
         let all = self.ensemble.members().iter().chain(leavers);
         all.map(Member::role).position(|role| role == Role::Leader)
@@ -403,8 +402,8 @@ impl<'a> Course<'a> {
         Ok(list)
     }
 
-    /// Removes `leavers` from the ensemble, sending the request to one of them. The removed servers keep running until
-    /// the clients have completed some more requests, and are then stopped.
+    /// Removes the given servers from the ensemble by sending a reconfiguration request to one of them. Lets the
+    /// clients complete some more requests before stopping the removed servers.
     fn leave(&mut self, mut leavers: Vec<Member>, progress: &Progress<'_>, op: &Op) -> Result<()> {
         let entries = self.entries(|_| false);
         let changed = self.change(op, &entries, &mut leavers);
@@ -414,8 +413,8 @@ impl<'a> Course<'a> {
             progress.informed(version)?;
             progress.more(REQUESTS)?;
             for member in &mut leavers {
-                // A removed member that was killed after storing the new server list refuses to restart, because it is
-                // not in that list.
+                // In tests with crashes, a removed member may already be down. If it was killed after storing the new
+                // server list, it refused to restart because it is no longer in the list.
                 if self.crashes && !member.poll_running()? {
                     continue;
                 }

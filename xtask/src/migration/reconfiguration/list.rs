@@ -95,7 +95,7 @@ impl List {
 /// Sends a `sync` to the member, then reads the server list from it as a client would.
 ///
 /// # Errors
-/// When the member does not reply, or the Stat does not match the change that created the list.
+/// When the member does not reply, or the config znode has an unexpected `mzxid` or `version`.
 pub(super) fn served_by(member: &Member) -> Result<String> {
     let mut session = Session::open_within(member.client(), SESSION_MS, PATIENCE)?;
     session.must(&Op::Sync("/".to_owned()))?;
@@ -112,12 +112,12 @@ pub(super) fn served_by(member: &Member) -> Result<String> {
     Ok(text)
 }
 
-/// Returns the contents of the file in which a member stores the current server list. Checks that they match `text`,
-/// the list that clients read.
+/// Returns the contents of a member's dynamic configuration file, after checking that it matches `text`, the server
+/// list that clients see.
 ///
 /// # Errors
-/// When the two lists differ, `zoo.cfg` does not refer to the file, `zoo.cfg` contains a list of its own, or a change
-/// did not remove its temporary file.
+/// When the two lists differ, `zoo.cfg` does not refer to the file or contains its own server list, or a
+/// reconfiguration left its temporary file behind.
 pub(super) fn kept_by(member: &Member, text: &str) -> Result<Vec<u8>> {
     let version = List::parse(text)?.version;
     let zoo_cfg = member.folder().join("zoo.cfg");

@@ -124,7 +124,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
 /// The `reconfiguration` step: tests a zebu-only ensemble, and zebu together with two Java releases.
 ///
 /// # Errors
-/// When the program that loads data directories cannot be built.
+/// When `Dump.java`, which reads the data directories, cannot be compiled.
 pub fn step(context: &Context) -> Result<Tally> {
     let zebu = Product::Zebu;
     let old = Product::Java(JavaVersion::Debian38);
