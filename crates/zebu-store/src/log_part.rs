@@ -1,11 +1,11 @@
 //! Reads a range of transactions from the log on disk, for a learner that needs transactions no longer held in memory.
 //!
-//! This module returns a range only if the log proves that the range has no gap. Within an epoch, consecutive zxids are
-//! proof enough. Across an epoch change, the proof is a header field that only zebu writes. If a Java server wrote the
-//! log, the learner may therefore receive a snapshot although the log is complete.
+//! A range is returned only if it is certain to have no gap. Within an epoch, it is enough that the zxids are
+//! consecutive. Across an epoch change, the check needs a log header field that only zebu writes. If a Java server
+//! wrote that part of the log, the learner gets a snapshot instead, even if the log is in fact complete.
 //!
-//! Source: `ZKDatabase.getProposalsFromTxnLog`. Java ZooKeeper sends all transactions in its files, even if there is a
-//! gap between them because a leader's snapshot replaced some transactions (ZOOKEEPER-2846).
+//! Source: `ZKDatabase.getProposalsFromTxnLog`. Java ZooKeeper makes no such check. If it once caught up from a
+//! snapshot, its log has a gap, and the learner silently misses those transactions (ZOOKEEPER-2846).
 
 use zebu_proto::Zxid;
 
@@ -71,8 +71,8 @@ impl LogPartReader {
     }
 }
 
-/// Treats a gap as the end of the log. A gap is not damage here, because a leader's snapshot may have replaced the
-/// missing transactions.
+/// Treats a gap in the zxid sequence as the end of the log instead of as an error. Gaps can be legitimate: a server
+/// that catches up from a leader's snapshot never logs the transactions in that snapshot.
 fn unless_gap<T>(next: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
     match next {
         Err(StoreError::Log(damage)) if matches!(damage.problem, LogProblem::Gap(_)) => Ok(None),
@@ -113,8 +113,8 @@ impl Store {
             let (disk, files) = (self.shared().disk.clone(), files[start..].to_vec());
             LogIterator::until(disk, files, base, until, self.read_rules()?)
         };
-        // Scan the file from its beginning, to find the last transaction at or before `after`. As a side effect, this
-        // method returns `None` even for a gap that precedes the requested range.
+        // Scan from the start of the file, to find the last transaction before the requested range. The scan stops at
+        // any gap, so this method returns `None` even if the gap lies before the range.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
         loop {
@@ -144,8 +144,9 @@ impl Store {
 
     /// Like [`Store::log_part_reader`], but for a learner whose history is known to match this log.
     ///
-    /// The reader returns the zxid range `(after, until]`. The range is not checked in advance, so the reader may stop
-    /// early. The learner's last transaction, `after`, need not be in the log if the log begins right after it.
+    /// The reader returns the transactions in the zxid range `(after, until]`, where `after` is the learner's last
+    /// zxid. The log must either contain that zxid or begin with the next one. The range is not checked for gaps in
+    /// advance, so the reader may stop early.
     ///
     /// # Errors
     /// If the log is damaged, or the disk fails.
@@ -248,8 +249,8 @@ mod tests {
         store
     }
 
-    /// Reads the transactions that follow `after`, one at a time. Returns the reader's starting point and the zxids
-    /// that it read. The starting point is lower than `after` if no transaction has the zxid `after`.
+    /// Reads the transactions in the zxid range `(after, until]`, one at a time. Returns the zxid that precedes the
+    /// first transaction read, and the zxids of all transactions read.
     fn rest(store: &Store, after: i64, until: i64) -> Option<(i64, Vec<i64>)> {
         let mut reader = store.log_rest_reader(Zxid(after), Zxid(until)).unwrap()?;
         let before = reader.last().0;

@@ -1,9 +1,8 @@
 //! Evicts obsolete files from the operating system's page cache.
 //!
-//! A server rarely reads the files it writes, yet the kernel would keep them cached until memory runs low. The cached
-//! files would count toward a container's memory usage. Eviction also speeds up log writes, because the kernel can
-//! reuse the pages that were just freed. Allocating memory that has long been idle is slower, especially in a virtual
-//! machine.
+//! A server rarely reads the files it writes, yet the kernel keeps them cached until memory runs low. Evicting them has
+//! two benefits. First, they no longer count toward a container's memory usage. Second, log writes get faster, because
+//! reusing recently freed pages is cheaper than touching long-idle memory, especially in a virtual machine.
 
 use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
@@ -34,7 +33,7 @@ impl CachedFiles {
             let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
             files.extract_if(.., |(last, _)| *last < snapshot).collect()
         };
-        // The `files` mutex has already been released, so eviction does not block the log writer.
+        // Evict the files only after releasing the mutex, so that a slow eviction cannot block the log writer.
         for (_, path) in obsolete {
             disk.evict(&path);
         }

@@ -1,9 +1,10 @@
 //! Recovers the state on disk: the newest undamaged snapshot, then every transaction after it.
 //!
-//! Recovery verifies the snapshot and the log before it changes any file. Then it truncates an incomplete write at the
-//! end of the log. If a Java server has taken over from zebu, the last file that zebu wrote gets the same repair.
-//! Recovery also removes partial writes that a full disk left between complete records. Finally, it syncs every file it
-//! read, because after a process crash the data may still exist only in the page cache.
+//! Recovery changes no file until it has verified the snapshot and the log. It then does the following:
+//! - Removes an incomplete write from the end of the last log file. If a Java server has run in this directory since
+//!   zebu did, the last file that zebu wrote is repaired too.
+//! - Removes partial writes that a full disk left between complete records.
+//! - Syncs every file that it read, because after a process crash the data may exist only in the page cache.
 //!
 //! Based on `org.apache.zookeeper.server.persistence.FileTxnSnapLog.restore`. Zebu deviates where Java ZooKeeper would
 //! skip unreadable data, or would refuse to start even though nothing was lost.
@@ -35,7 +36,7 @@ pub type SinkError = Box<dyn Error + Send + Sync>;
 /// Receives the state recovered from disk. The calls come in this order: `begin`, sessions, ACL table, nodes (parents
 /// before children), digest, `loaded`, transactions in order, `end`.
 pub trait RecoverySink {
-    /// Resets the sink to an empty state. Any data received earlier came from a damaged snapshot.
+    /// Resets the sink to an empty state. Called again after a snapshot fails to load, to discard its partial data.
     fn begin(&mut self);
 
     /// Receives a session with its timeout in milliseconds.
@@ -50,12 +51,11 @@ pub trait RecoverySink {
     /// If the entry is invalid. Recovery then tries an older snapshot.
     fn acl(&mut self, key: i64, acl: AclList) -> Result<(), SinkError>;
 
-    /// Receives a node.
+    /// Receives a node. The sink must accept a node whose ACL key is not in the ACL table: a Java server writes the
+    /// table before the nodes, so an ACL that a client sets in the meantime is missing from it.
     ///
     /// # Errors
-    /// If the node is invalid, for example because it has no parent. Recovery then tries an older snapshot. An unknown
-    /// ACL key is not an error. A Java server writes the ACL table before the nodes, and a client may set a new ACL in
-    /// between.
+    /// If the node is invalid, for example because it has no parent. Recovery then tries an older snapshot.
     fn node(&mut self, node: NodeRecord<'_>) -> Result<(), SinkError>;
 
     /// Receives the tree digest stored in the snapshot. The digest may have been computed at a later zxid than the one
@@ -110,10 +110,9 @@ pub struct Recovered {
     /// Whether the server must write a snapshot before it does anything else. This is the case if the data directory
     /// was empty or contained only a log.
     pub needs_snapshot: bool,
-    /// Whether the server may vote and lead. If false, it must first receive a leader's state. The value is false in
-    /// two cases: the directory is empty although it should contain a database
-    /// ([`crate::StoreOptions::auto_create_db`]), or the server lost its data and has received only part of it back
-    /// from a leader ([`Store::set_refilling`]).
+    /// Whether the server may vote and lead. If false, it must first receive a leader's state. False in two cases:
+    /// - The directory is empty, and a new database is not allowed ([`crate::StoreOptions::auto_create_db`]).
+    /// - The server lost its data, and a leader has restored only part of it ([`Store::set_refilling`]).
     pub trustworthy: bool,
 }
 
@@ -123,12 +122,12 @@ pub struct Recovered {
 /// log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
-    /// Path of the log file. The file was deleted if it had no complete record.
+    /// Path of the log file. If the file had no complete record, recovery has deleted it.
     pub path: PathBuf,
     /// Offset of the removed bytes in the log file, which is also the end of the preceding complete record.
     pub offset: u64,
-    /// The defect in the file's last, incomplete record. `None` if there was no such record: the incomplete write was
-    /// in the middle of the file, or the file had no header or no records at all.
+    /// What was wrong with the incomplete record at the end of the file. `None` if the removed bytes were in the middle
+    /// of the file, or if the file had no header or no records.
     pub problem: Option<LogProblem>,
     /// File that contains a copy of the removed bytes. `None` if they were all zeros, or if the disk was full.
     pub kept: Option<PathBuf>,
@@ -138,8 +137,7 @@ impl Store {
     /// Reads the whole state on disk and passes it to `sink`.
     ///
     /// # Errors
-    /// If the files are damaged in a way that an interrupted write does not explain, `sink` refuses the data, or the
-    /// disk fails.
+    /// If the disk fails, if `sink` rejects the data, or if a file has damage that an interrupted write cannot explain.
     pub fn recover(&self, sink: &mut dyn RecoverySink) -> Result<Recovered, StoreError> {
         let mut recovered = Recovered::default();
         // Remove the `initialize` marker file at every startup, even if there is data. A leftover marker would allow a
@@ -199,9 +197,8 @@ impl Store {
         Ok(recovered)
     }
 
-    /// Loads the newest usable snapshot into `sink`, and returns any newer snapshots that were damaged or incomplete.
-    /// If no snapshot is usable, the result depends on the cause: a damaged snapshot is an error, whereas snapshots
-    /// left incomplete by interrupted writes are simply returned.
+    /// Loads the newest usable snapshot into `sink`, and returns the damaged or incomplete snapshots that it skipped.
+    /// Fails if no snapshot is usable and at least one is damaged, rather than merely left incomplete by a crash.
     fn load_snapshot(&self, sink: &mut dyn RecoverySink, recovered: &mut Recovered) -> Result<Vec<Lost>, StoreError> {
         let shared = self.shared();
         let mut lost: Vec<Lost> = Vec::new();
@@ -238,8 +235,8 @@ impl Store {
                     is_unfinished: snapshot::is_cut_short(&*shared.disk, &candidate, &error),
                     error,
                 }),
-                // Ignore this damaged snapshot. It still has a temporary name, so the server that wrote it never relied
-                // on it.
+                // Ignore a damaged snapshot that still has a temporary name. The server that wrote the file never got
+                // as far as renaming it, and so never relied on its contents.
                 Err(_) => {}
             }
         }
@@ -248,20 +245,19 @@ impl Store {
         Ok(lost)
     }
 
-    /// Checks that it is safe to treat a directory with no log and no usable snapshot as a new database. `unfinished`
-    /// lists the directory's incomplete snapshots.
+    /// Checks that it is safe to start a new database in a directory that has no log and no usable snapshot.
     ///
-    /// With no older files to fall back on, an incomplete snapshot may have been the only copy of the data. For
-    /// example, it may be a partly copied backup. Zebu refuses to start in that case. Java ZooKeeper refuses only if
-    /// the snapshot is compressed, and otherwise starts with an empty database.
+    /// Fails if one of the incomplete snapshots in `unfinished` may have been the only copy of the data, such as a
+    /// partly copied backup. Java ZooKeeper fails only if that snapshot is compressed, and otherwise starts empty.
     ///
-    /// The check ignores snapshots that cannot hold acknowledged data. One is a new database's first snapshot, at zxid
-    /// 0. The other is a snapshot from a later epoch than `currentEpoch`. A Java server leaves such a file if it stops
-    /// while downloading the snapshot from its first leader.
+    /// Two kinds of snapshot cannot hold acknowledged data, and are ignored:
+    /// - A new database's first snapshot, whose zxid is 0.
+    /// - A snapshot from a later epoch than `currentEpoch`. A Java server leaves one behind if it stops while
+    ///   downloading a snapshot from its first leader.
     fn check_new_database(&self, unfinished: &[Lost]) -> Result<(), StoreError> {
         let current = match self.read_epoch(EpochFile::Current) {
             Ok(current) => current,
-            // Treat an invalid `currentEpoch` as missing, because it must not keep a standalone server from starting.
+            // Treat an invalid `currentEpoch` file as missing, so that a standalone server can still start.
             Err(StoreError::NotANumber { .. }) => None,
             Err(error) => return Err(error),
         };
@@ -273,9 +269,9 @@ impl Store {
         )
     }
 
-    /// Completes an interrupted snapshot installation left by an early version of zebu (on-disk format 1). `snapshot`
-    /// came from a leader and supersedes all other snapshots and logs. This method deletes those files, unless a Java
-    /// server has since logged transactions on top of the snapshot. Returns the log files to replay.
+    /// Finishes installing a leader's `snapshot` after an early version of zebu (on-disk format 1) was interrupted
+    /// while doing so. Deletes all other snapshots and all log files, unless a Java server has since logged
+    /// transactions on top of the snapshot. Returns the log files to replay.
     fn complete_installation(
         &self,
         snapshot: &SnapshotFile,
@@ -315,8 +311,8 @@ impl Store {
         Ok(())
     }
 
-    /// Removes incomplete snapshots that interrupted servers left under temporary names. Other files with a
-    /// snapshot-like prefix, such as checksums and archives, belong to the operator.
+    /// Removes incomplete snapshots that interrupted servers left under temporary names. Leaves other files alone even
+    /// if their names start with `snapshot.`, since they may be an operator's checksums or archives.
     fn remove_unfinished_snapshots(&self) -> Result<(), StoreError> {
         let shared = self.shared();
         let mut unfinished = Vec::new();
@@ -407,11 +403,12 @@ impl Store {
         Ok(())
     }
 
-    /// Repairs the end of zebu's last log file after a Java server has started a newer one.
+    /// Repairs the end of the last log file that zebu wrote, in the case where a Java server has since added newer
+    /// files.
     ///
-    /// A power failure may have left a gap in the file's last batch. Java ZooKeeper stops reading the file at that gap.
-    /// Zebu tolerates such a gap only in the newest log file that it wrote, as recorded in `zebu.newest-log`. The gap
-    /// must therefore be removed before zebu creates another log file.
+    /// A power failure may have left a gap in the file's last batch, and Java ZooKeeper does not repair gaps. Zebu
+    /// tolerates the gap only while `zebu.newest-log` names this file. Unless the gap is removed now, it will count as
+    /// damage as soon as zebu creates another log file.
     fn repair_overtaken(&self, file: &LogFile, rules: ReadRules) -> Result<Option<Cut>, StoreError> {
         let find_end = || {
             let mut reader = LogFileReader::open(&*self.shared().disk, file.clone(), rules)?;
@@ -456,8 +453,8 @@ impl Store {
         self.keep(file, offset..end)
     }
 
-    /// Saves a copy of the bytes that are about to be removed from a log file. Servers ignore the copy because of its
-    /// file name.
+    /// Saves a copy of the bytes that are about to be removed from a log file. The copy is named so that no server
+    /// mistakes it for a log file.
     fn keep(&self, file: &LogFile, part: Range<u64>) -> Result<Option<PathBuf>, StoreError> {
         let shared = self.shared();
         let reader = LogFileReader::open(&*shared.disk, file.clone(), self.read_rules()?)?;
@@ -467,7 +464,8 @@ impl Store {
             // The disk is full, so give up on saving the removed bytes. The server must still be able to start, so that
             // it can purge old files.
             Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => match shared.disk.remove(&path) {
-                // Remove the incomplete copy. It may not exist: if the disk is out of inodes, it was never created.
+                // Ignore `NotFound` when removing the partial copy: a disk with no free inodes could not even create
+                // it.
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(StoreError::io("remove", &path, error)),
                 _ => Ok(None),
             },
@@ -577,19 +575,16 @@ impl Lost {
         }
     }
 
-    /// Returns whether recovery must report data loss for this unreadable snapshot. Call this only if the snapshot's
-    /// zxid was not found in the log. `last` is the last transaction in the log.
+    /// Returns whether this unreadable snapshot means that data was lost. Call this only if the snapshot's zxid was not
+    /// found in the log. `last` is the last zxid in the log.
     ///
-    /// A corrupt snapshot always counts as data loss. An incomplete snapshot usually does not, because a crash may have
-    /// interrupted both the snapshot and the logging of its last transactions.
-    ///
-    /// An incomplete snapshot does count if the log continues past its zxid. The snapshot must then have been complete
-    /// once, and was later overwritten. A Java server overwrites a leader's snapshot if it takes its own snapshot
-    /// before any new transaction arrives.
-    ///
-    /// The exception is an incomplete snapshot from the start of an epoch (zxid counter 0), which never counts. No
-    /// transaction has such a zxid, so its absence from the log proves nothing. Data could be missing if the snapshot
-    /// came from a leader, but the file name does not show where it came from.
+    /// A corrupt snapshot always means data loss. For an incomplete snapshot, the result depends on its zxid:
+    /// - If the log ends before that zxid, returns `false`. One crash may simply have interrupted both files.
+    /// - If the log skips that zxid and continues after it, returns `true`. The snapshot must once have been complete,
+    ///   and held the skipped transactions. A Java server can destroy a leader's snapshot by taking one of its own at
+    ///   the same zxid, which overwrites the file.
+    /// - If that zxid is the start of an epoch (counter 0), always returns `false`, because such zxids never appear in
+    ///   a log. Data could still be missing if the snapshot came from a leader, but recovery cannot tell.
     fn is_missed(&self, last: Zxid) -> bool {
         !self.is_unfinished || (self.zxid.counter() != 0 && self.zxid < last)
     }
@@ -621,10 +616,9 @@ fn replay(
         })?;
         let before = std::mem::replace(&mut last, found.zxid);
         *txns += 1;
-        // `lost` lists the snapshots that failed to load. Remove each one when the replay reaches its zxid, because the
-        // log has then supplied the same data. A snapshot's zxid may have no log record, for example at the start of an
-        // epoch. Remove such a snapshot when the replay passes its zxid, if the log file's header proves that no
-        // transaction is missing.
+        // An unreadable snapshot no longer matters once the log has supplied all of its transactions, so drop it from
+        // `lost` when the replay reaches its zxid. Some zxids, such as the start of an epoch, have no log record. For
+        // those, it is enough that the replay has passed the zxid and the log is known to have no gap there.
         let is_gapless = log.is_gapless(before, last);
         lost.retain(|lost| lost.zxid != last && !(is_gapless && (before..last).contains(&lost.zxid)));
     }

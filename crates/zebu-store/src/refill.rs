@@ -1,12 +1,12 @@
-//! Keeps a server that lost its data from voting until a leader has sent it a full copy.
+//! Prevents a server that has lost its data from voting until a leader has sent it a full copy.
 //!
-//! At first, the empty data directory shows that the server must not vote. Once the leader's snapshot is installed, the
-//! directory looks normal. But the server still lacks the transactions after the snapshot, and the leader's epoch. If
-//! it crashed at this point and then voted, it could help elect a leader with an outdated history.
+//! While the data directory is empty, the server knows that it must not vote. Once the leader's snapshot is installed,
+//! however, the directory looks normal, even though the later transactions and the leader's epoch are still missing. A
+//! server that restarted at this point and voted could help elect a leader with an outdated history.
 //!
-//! The marker file `zebu.refilling` exists until the copy is complete. It holds the epoch of the leader that is sending
-//! the data. A Java server may finish the copy, but never removes the marker. Zebu therefore ignores a marker whose
-//! epoch is lower than `currentEpoch`.
+//! To prevent this, the server keeps a marker file, `zebu.refilling`, until the copy is complete. The marker holds the
+//! epoch of the leader that is sending the data, and is ignored once `currentEpoch` is higher. The marker needs to
+//! expire in this way because a Java server that takes over the directory would finish the copy without removing it.
 
 use zebu_proto::Epoch;
 
@@ -32,8 +32,10 @@ impl Store {
     /// Returns whether this server is still waiting for a leader to restore its lost data, according to the marker file
     /// `zebu.refilling`.
     ///
-    /// Deletes the marker and returns `false` if the server has since joined a later epoch, or if `is_vouched_for` is
-    /// set. That flag means that the operator allows a new database, through `db.autocreate` or the `initialize` file.
+    /// Deletes the marker and returns `false` in two cases:
+    /// - The server has joined a later epoch than the one in the marker.
+    /// - The operator allows a new database, through `db.autocreate` or the `initialize` file. The caller indicates
+    ///   this by setting `is_vouched_for`.
     pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
         let Some(epoch) = self.shared().read_epoch_in(REFILLING_FILE)? else {
             return Ok(false);

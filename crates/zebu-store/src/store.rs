@@ -74,8 +74,10 @@ impl Store {
     /// writes.
     ///
     /// # Errors
-    /// If the disk fails or a directory is unusable. A directory is unusable if another process has locked it, if it
-    /// contains files that belong in the other directory, or if it is missing and the options forbid creating it.
+    /// - The disk fails.
+    /// - Another process has locked a directory.
+    /// - A directory is missing, and the options forbid creating it.
+    /// - Snapshots and logs have separate directories, and a file is in the wrong one.
     pub fn open(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_with(disk, options, None)
     }
@@ -165,8 +167,8 @@ impl Store {
         &self.shared.options
     }
 
-    /// Returns a writer that continues the log after `last`, in a new file. `last` must be the last transaction that
-    /// [`Store::recover`] found, or the zxid of a durable snapshot. No other writer may exist.
+    /// Returns a writer that starts a new log file after zxid `last`. This must be the last zxid that
+    /// [`Store::recover`] found, or the zxid of a durable snapshot. Only one log writer may exist at a time.
     #[must_use]
     pub fn log_writer(&self, last: Zxid) -> LogWriter {
         LogWriter::new(self.shared.clone(), last)
@@ -325,10 +327,10 @@ fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<bool, StoreErro
     Ok(!exists)
 }
 
-/// Makes the directory entries for `dir` and its ancestors durable.
+/// Syncs every ancestor of `dir`, so that `dir` cannot disappear in a power failure.
 ///
-/// The entries are synced even if the directory existed before. The process that created it may have crashed before
-/// syncing, and losing an entry would lose the whole directory.
+/// This is necessary even if `dir` already existed, because the process that created it may have crashed before
+/// syncing.
 fn sync_parents(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     for parent in dir.ancestors().skip(1) {
         let parent = if parent.as_os_str().is_empty() {

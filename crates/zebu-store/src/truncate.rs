@@ -1,8 +1,9 @@
 //! Removes transactions that are not in the leader's history.
 //!
-//! If the truncation point is not in the log, Java ZooKeeper keeps the next transaction, which is one too many. It also
-//! keeps snapshots that contain removed transactions (ZOOKEEPER-4837). This module truncates at the exact point, and
-//! removes such snapshots first.
+//! This module avoids two bugs in Java ZooKeeper's truncation. First, if the target zxid is not in the log, Java
+//! ZooKeeper keeps one transaction too many, whereas zebu removes everything after the target. Second, Java ZooKeeper
+//! keeps snapshots that contain removed transactions (ZOOKEEPER-4837), whereas zebu deletes them before it truncates
+//! the log.
 
 use std::path::PathBuf;
 
@@ -27,10 +28,10 @@ impl Store {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
         let (last, next) = self.around(to, base)?;
-        // Refuse to truncate if some of the transactions to keep exist only in a snapshot that would be deleted. This
-        // can happen if the server was interrupted while installing a leader's snapshot, leaving a log that ends before
-        // the snapshot's zxid. The server may have acknowledged those transactions, so it must keep all its data until
-        // the leader has sent a full snapshot.
+        // Refuse to truncate if that would delete a snapshot holding the only copy of transactions at or before `to`.
+        // The server may have acknowledged them, so it must keep its data until the leader sends a full snapshot. This
+        // situation arises when a crash interrupts the installation of a leader's snapshot, and leaves that snapshot
+        // next to a much older log.
         let is_only_source =
             |snapshot: &SnapshotFile| snapshot.zxid > to && next.is_none_or(|next| next > snapshot.zxid);
         if last < to && snapshots.iter().any(is_only_source) {
@@ -56,12 +57,12 @@ impl Store {
         Ok(last)
     }
 
-    /// Chooses the snapshot to keep when the log is truncated to zxid `to`. This is the newest undamaged snapshot that
-    /// contains nothing beyond that zxid. Returns its zxid and the paths of the newer snapshots that must be deleted,
-    /// newest first.
+    /// Chooses the snapshot to keep when the log is truncated to zxid `to`: the newest undamaged snapshot that contains
+    /// no later transaction. Returns that snapshot's zxid, and the paths of the snapshots to delete, newest first.
     ///
-    /// A Java server keeps applying transactions while it writes a snapshot, so the snapshot may include later
-    /// transactions than its name suggests. Since release 3.9, a snapshot ends with the zxid of its last transaction.
+    /// The zxid in the file name is not enough to decide, because a Java server keeps applying transactions while it
+    /// writes a snapshot. This method therefore also checks the zxid of the last applied transaction, which ZooKeeper
+    /// 3.9 and later store at the end of the file.
     fn base_for(&self, to: Zxid, snapshots: &[SnapshotFile]) -> Result<(Zxid, Vec<PathBuf>), StoreError> {
         let limit = self.options().record_bytes_max;
         let mut tainted = Vec::new();
@@ -89,9 +90,8 @@ impl Store {
         })
     }
 
-    /// Finds the logged transactions on either side of the truncation point `to`. Returns the last zxid to keep, and
-    /// the first zxid to remove, if any. The search starts after `base`, the zxid of the snapshot being kept. If the
-    /// search finds no transaction to keep, the last zxid to keep is `base`.
+    /// Returns the last zxid to keep and the first zxid to remove, if any, when the log is truncated to zxid `to`.
+    /// `base` is the zxid of the snapshot being kept, and counts as the last zxid if no later transaction remains.
     fn around(&self, to: Zxid, base: Zxid) -> Result<(Zxid, Option<Zxid>), StoreError> {
         let mut log = self.log_after(base)?;
         let mut last = base;

@@ -36,7 +36,7 @@ pub mod code {
     pub const NO_NODE: i32 = -101;
     /// The node's version does not match the expected version.
     pub const BAD_VERSION: i32 = -103;
-    /// A reconfiguration was refused because too few servers in the new configuration are in sync to form a quorum.
+    /// A reconfiguration was rejected because the new configuration lacks a quorum of up-to-date servers.
     pub const NEW_CONFIG_NO_QUORUM: i32 = -13;
     /// Another reconfiguration is in progress.
     pub const RECONFIG_IN_PROGRESS: i32 = -14;
@@ -270,7 +270,7 @@ impl Session {
     /// Like [`Session::call`], but also fails if the reply contains an error code.
     ///
     /// # Errors
-    /// If [`Session::call`] fails, or the server refuses the request.
+    /// If [`Session::call`] fails, or the server returns an error.
     pub fn must(&mut self, op: &Op) -> io::Result<Answer> {
         let (reply, answer) = self.call(op)?;
         match (reply.err, answer.multi_failure()) {

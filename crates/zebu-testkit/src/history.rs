@@ -25,8 +25,8 @@ pub struct Record {
     pub connection: u32,
     /// Id of the session that the request was sent on.
     pub session: i64,
-    /// The session's guaranteed lifetime in milliseconds, counted from when this request was sent. The guarantee
-    /// applies only if the request got a reply. 0 if unknown.
+    /// If this request got a reply, the session must stay alive for at least this many milliseconds after the request
+    /// was sent. 0 means that no minimum is known.
     #[serde(default)]
     pub lives_ms: u64,
     /// Id of the server that the request was sent to.
@@ -185,8 +185,9 @@ fn data_of(value: &str) -> Option<Vec<u8>> {
     Some(data)
 }
 
-/// Converts node data to the short form that is recorded in the history, by removing the trailing dots used as padding.
-/// Data with the wrong amount of padding is kept in full, so that it does not match any written value.
+/// Strips the padding (trailing dots) from node data, to get the short value that is recorded in the history. If the
+/// padding has the wrong length, the data is returned in full, so that the checker reports it as a value that nobody
+/// wrote.
 fn value_of(data: Option<Vec<u8>>) -> String {
     let Some(data) = data else { return NULL.to_owned() };
     let text = String::from_utf8_lossy(&data).into_owned();
@@ -204,8 +205,8 @@ fn acl_of(user: &str) -> Vec<Acl> {
     acl
 }
 
-/// Returns the user named in an ACL that a test client set, or an empty string for the default ACL. Any other ACL is
-/// returned in its debug format, which cannot match a real user name.
+/// Extracts the user name from an ACL that a test client set. Returns an empty string for the default ACL. For an
+/// unexpected ACL, returns its `Debug` output, which the checker cannot mistake for a valid user.
 fn user_of(acl: &[Acl]) -> String {
     match acl {
         [user, _] if acl_of(&user.id) == acl => user.id.clone(),
@@ -224,7 +225,8 @@ pub enum Outcome {
         /// The decoded reply body.
         answer: Answer,
     },
-    /// The server refused the request because of the state of the tree. Nothing was changed.
+    /// The request failed because of the state of the tree, such as a missing node or a version mismatch. Nothing was
+    /// changed.
     Refused {
         /// The zxid in the reply's header.
         zxid: i64,
@@ -240,8 +242,8 @@ pub enum Outcome {
         /// The error code.
         code: i32,
     },
-    /// The outcome is unknown: the request was executed either once or not at all. Either no reply arrived, or the
-    /// reply does not reveal the outcome.
+    /// The request may or may not have been executed, because no reply arrived or the reply does not say. It was not
+    /// executed more than once.
     Unknown,
 }
 

@@ -54,18 +54,22 @@ impl JavaVersion {
         std::env::join_paths(jars).context("a library's path holds a colon")
     }
 
-    /// Returns the path of the class archive for this version, which the `servers` step of the test run creates. The
-    /// archive holds classes that are already parsed and verified, so a JVM starts with about a third less work.
+    /// Returns the path of the JVM's class data sharing (CDS) archive for this ZooKeeper version.
+    ///
+    /// The archive holds classes that are already parsed and verified, which saves about a third of a JVM's startup
+    /// work. It is created by the test step named `servers`.
     pub fn class_archive(self, workspace: &Workspace) -> PathBuf {
         workspace.interop_target(&format!("classes-{}.jsa", self.number()))
     }
 
-    /// Returns the JVM arguments for a short program that uses this version's libraries and the folder `classes`.
+    /// Returns the JVM arguments for running a short-lived Java program against this ZooKeeper version's libraries.
+    /// `classes` is the folder with the program's compiled classes.
     ///
     /// # Errors
     /// If the libraries are not installed.
     pub fn program_arguments(self, workspace: &Workspace, classes: &Path) -> Result<Vec<OsString>> {
-        // The JVM uses a class archive only if the class path begins with the libraries that the archive was made from.
+        // Put `classes` last. The JVM uses its class data sharing archive only if the class path begins with the
+        // libraries that the archive was built from.
         let mut class_path = self.class_path(workspace)?;
         class_path.extend([":".as_ref(), classes.as_os_str()]);
         let mut arguments = vec!["-cp".into(), class_path];
@@ -89,14 +93,14 @@ impl JavaVersion {
 pub const FAST_START: [&str; 4] = [
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
-    // The JVM ignores an outdated class archive. Keep the warning about it out of the program's output.
+    // Suppress the warning about an outdated class data sharing archive. The JVM simply ignores such an archive.
     "-Xlog:cds*=off",
-    // The option that writes a class archive does not exist before Java 13.
+    // Needed before Java 13, where the JVM would reject the option that writes a class data sharing archive.
     "-XX:+IgnoreUnrecognizedVMOptions",
 ];
 
-/// System properties for servers and clients. The default charset is UTF-8, as on current servers, because Java
-/// ZooKeeper uses that charset to decode `digest` passwords.
+/// System properties for servers and clients. Java ZooKeeper decodes `digest` passwords with the JVM's default charset,
+/// so the charset is pinned to UTF-8, the default on modern systems.
 const PROPERTIES: [&str; 3] = [
     "-Dfile.encoding=UTF-8",
     "-Djava.awt.headless=true",
@@ -110,8 +114,8 @@ pub struct JavaOptions {
     pub heap_mib: Option<u32>,
     /// System properties, without the `-D`.
     pub properties: Vec<(String, String)>,
-    /// Additional JVM options, passed unchanged. The default is [`FAST_START`], which benchmarks must replace. The
-    /// class archive is used only with the default.
+    /// Additional JVM options, passed unchanged. The default, [`FAST_START`], disables the optimizing compiler, so
+    /// benchmarks must override it. Overriding it also turns off the class data sharing archive.
     pub jvm_flags: Vec<String>,
 }
 

@@ -420,8 +420,8 @@ fn two_holders(records: &mut [Record]) -> Option<String> {
         })
         .collect();
     let lists = lists(records, LOCK);
-    // All lock holders so far. Maps the name of each holder's node to the zxid at which the holder first saw that it
-    // had the lock.
+    // For each node that has held the lock so far, the zxid at which its client first saw that it had the lock. Keyed
+    // by node name.
     let mut holders: BTreeMap<String, i64> = BTreeMap::new();
     for (zxid, index) in lists {
         let session = records[index].session;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use crate::client::{Acl, Answer, Op, Session, Stat};
 
-/// Session timeout. The session cannot expire while the tree is being read, because requests are sent back to back.
+/// Timeout of the session that reads the tree. The read may take longer, because each request keeps the session alive.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Reply timeout. An idle server replies much sooner.
+/// How long to wait for a reply. This is far longer than an idle server needs.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The node that holds the ensemble configuration. Its Stat is left out of comparisons because it can differ between

@@ -25,7 +25,7 @@ impl Workspace {
         Self { root, target, zebu }
     }
 
-    /// Returns a copy of this workspace that uses the binary at the path `zebu` instead of the release build.
+    /// Returns a copy of this workspace that runs the given `zebu` binary instead of the release build.
     #[must_use]
     pub fn with_zebu_binary(&self, zebu: PathBuf) -> Self {
         Self { zebu, ..self.clone() }

@@ -148,8 +148,8 @@ impl TlsContext {
         if let Some(trust) = &configs.trust {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             if let Err(error) = trust.confirm(certificates, Role::Client).await {
-                // The handshake is already complete, so the TLS library can no longer send an alert that says why the
-                // client was rejected. It can only signal that the connection is closing.
+                // Close the connection without telling the client why it was rejected. The TLS library can send such an
+                // alert only during the handshake, which is already complete.
                 let _ = stream.shutdown().await;
                 return Err((TlsError::Handshake(error), stream.into_inner().0));
             }
@@ -397,8 +397,8 @@ fn accepting(
             names: None,
         })),
         (ClientAuth::Want, None) => {
-            // Do not ask clients for a certificate, because none can be verified without a trust store. With the same
-            // settings, Java ZooKeeper refuses every client that sends one.
+            // Without a trust store, client certificates cannot be verified, so do not ask for them. In this
+            // configuration, Java ZooKeeper rejects every client that sends a certificate.
             tracing::warn!(
                 "clients are not asked for certificates, since there is no trust store (trustStore.location)"
             );

@@ -5,10 +5,11 @@ const HEADER_BYTES: usize = 5;
 
 /// Returns whether a connection that begins with `bytes` uses TLS, or `None` if more bytes are needed.
 ///
-/// A plain-text connection to ZooKeeper never begins like a TLS record: a frame with these first bytes would be larger
-/// than 300 MB, and four-letter words consist of letters.
+/// Plain-text ZooKeeper traffic cannot be mistaken for TLS, because it begins with either a frame length or a
+/// four-letter command. A TLS record does not start with a letter, and its first bytes, read as a frame length, would
+/// exceed 300 MB.
 ///
-/// Source: `SslHandler.isEncrypted` of Netty, which the ports of Java ZooKeeper use.
+/// Source: Netty's `SslHandler.isEncrypted`, which Java ZooKeeper uses for this purpose.
 #[must_use]
 pub fn looks_like_tls(bytes: &[u8]) -> Option<bool> {
     let (&kind, rest) = bytes.split_first()?;

@@ -11,8 +11,8 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_EXT_NAME_CONSTRAINTS};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-/// The names for which a CA may or may not issue certificates. If `permitted` has no entry for a type of name, it does
-/// not restrict names of that type.
+/// The names that a CA is permitted to certify, and those that it must not. A name type (DNS, IP, email and so on) with
+/// no entry in `permitted` is restricted only by `excluded`.
 struct Constraints<'a> {
     permitted: Vec<GeneralName<'a>>,
     excluded: Vec<GeneralName<'a>>,
@@ -169,7 +169,8 @@ fn is_same_value(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<
     Some(normal(one)? == normal(other)?)
 }
 
-/// Returns whether a host name belongs to the domain `tree`. If `tree` starts with a dot, only its subdomains match.
+/// Returns whether a host name satisfies a name constraint. The constraint, `tree`, is a domain. If it starts with a
+/// dot, only its subdomains match.
 fn is_host_in(name: &str, tree: &str) -> Option<bool> {
     let (name, tree) = (name.to_ascii_lowercase(), tree.to_ascii_lowercase());
     let is_inside = match name.strip_suffix(&tree) {
@@ -177,14 +178,14 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
         None => false,
     };
-    // Return `None` (undecidable) if a wildcard name matches hosts both inside and outside the domain. For example,
-    // `*.example.com` matches `a.example.com` and `b.example.com`, but the domain may be just `a.example.com`.
+    // A wildcard name may be only partly inside the constraint's domain, in which case the result is `None`. For
+    // example, `*.example.com` covers the domain `a.example.com`, but also hosts outside it, such as `b.example.com`.
     let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }
 
-/// Returns whether an email address matches `tree`, which is a full address, a host, or a domain (marked by a leading
-/// dot).
+/// Returns whether an email address satisfies a name constraint. The constraint, `tree`, is a full address, a host
+/// name, or a domain with a leading dot.
 fn is_address_in(address: &str, tree: &str) -> Option<bool> {
     let (_, host) = address.rsplit_once('@')?;
     Some(match tree {

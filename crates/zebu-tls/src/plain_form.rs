@@ -1,9 +1,10 @@
-//! Checks certificates that Java accepts but the TLS library refuses.
+//! Fallback validation for certificates that Java accepts but the TLS library rejects.
 //!
-//! Hand-made certificates often have no extensions at all (`openssl x509 -req` without an extension file), or are
-//! marked as CAs even though they belong to a client (`openssl req -x509`). Corporate CAs often have critical policy
-//! extensions, constraints on distinguished names, or an extended key usage that differs from that of the certificates
-//! they issue. Ensembles that use such certificates must continue to work.
+//! Ensembles that use such certificates must keep working after a move to zebu. There are two common cases:
+//! - Hand-made certificates often have no extensions at all (`openssl x509 -req` without an extension file), or are
+//!   marked as CAs even though they belong to a client (`openssl req -x509`).
+//! - Corporate CA certificates often have critical policy extensions, constraints on distinguished names, or a
+//!   different extended key usage than the certificates they sign.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -55,11 +56,9 @@ pub(crate) enum Flaw {
 /// Rechecks a certificate that the TLS library rejected. Accepts it if a trusted CA issued it, directly or through
 /// intermediates sent by the peer.
 ///
-/// By default, only unusual certificates can pass: X.509 version 1 certificates, CA certificates, and certificates with
-/// `anyExtendedKeyUsage`.
-///
-/// Set `is_ordinary` to let normal client and server certificates pass too. This is appropriate if the library objected
-/// to an extension that this module can check itself.
+/// If `is_ordinary` is false, this second chance is limited to X.509 version 1 certificates, CA certificates, and
+/// certificates with `anyExtendedKeyUsage`. If it is true, regular client and server certificates qualify too. Pass
+/// true when the library rejected the chain because of an extension that this module can check itself.
 ///
 /// # Errors
 /// If the certificate is not valid.
@@ -84,9 +83,9 @@ pub(crate) fn check(
     let mut intermediates = parsed(&intermediates[..intermediates.len().min(INTERMEDIATES_MAX)]);
     intermediates
         .retain(|issuer| check_dates(issuer, now).is_ok() && has_accepted_signature(issuer) && may_issue_below(issuer));
-    // Search breadth-first for a chain to a trusted CA. The queue holds partial chains whose top certificate still
-    // needs an issuer. Each intermediate certificate is visited only once, because a breadth-first search finds the
-    // shortest chain to it first.
+    // Search breadth-first for a chain that leads to a trusted CA. The queue holds the partial chains that have yet to
+    // be extended. Each intermediate certificate needs to be tried only once, because the first chain to reach it is
+    // also the shortest.
     let mut open = VecDeque::from([Rc::new(Chain {
         certificate,
         below: None,
@@ -138,8 +137,8 @@ impl<'a> Chain<'a> {
 ///
 /// Source: RFC 5280, section 6.1, `explicit_policy`.
 fn needs_policy(chain: &Chain<'_>) -> bool {
-    // A CA can set `requireExplicitPolicy` to N, which means that only N more certificates may follow before a
-    // certificate policy is required. `free` counts down from the strictest such limit.
+    // A CA that sets `requireExplicitPolicy` to N allows N more certificates in the chain before a policy becomes
+    // mandatory. `free` is the number of certificates still allowed under the strictest limit seen so far.
     let mut free = u32::MAX;
     for certificate in chain.certificates() {
         let Ok(constraints) = certificate.policy_constraints() else {
@@ -179,9 +178,9 @@ fn has_accepted_signature(certificate: &X509Certificate<'_>) -> bool {
 
 /// Returns whether the peer may use this certificate in the given `role`, as TLS client or server.
 ///
-/// X.509 version 1 certificates always pass, because they have no usage restrictions. Any other certificate must permit
-/// both signing and the role. Unless `is_ordinary` is set, it must also be a CA certificate or have
-/// `anyExtendedKeyUsage`.
+/// X.509 version 1 certificates always pass, because they have no usage restrictions. In later versions, the key usage
+/// must allow signing, and the extended key usage must allow the role. If the `is_ordinary` flag is false, the
+/// certificate must also be a CA certificate or have `anyExtendedKeyUsage`.
 fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;
@@ -283,9 +282,10 @@ pub(crate) struct PublicKey {
     pub(crate) bits: Vec<u8>,
 }
 
-/// Extracts the public key from a certificate that the TLS library cannot parse, using a more lenient parser. Examples
-/// are X.509 version 1 certificates and certificates with a critical policy extension. Returns `None` if the TLS
-/// library can parse the certificate, or if neither parser can.
+/// Uses a lenient parser to extract the public key from a certificate that the TLS library cannot parse.
+///
+/// This applies to X.509 version 1 certificates, for example, and to those with a critical policy extension. Returns
+/// `None` if the TLS library needs no such help, or if the lenient parser fails too.
 pub(crate) fn key_of_unreadable(certificate: &CertificateDer<'_>) -> Option<PublicKey> {
     if EndEntityCert::try_from(certificate).is_ok() {
         return None;
@@ -311,8 +311,8 @@ mod tests {
     use super::*;
     use crate::{host_names, subject_name};
 
-    /// The server parses a client's certificate before authenticating the client, so a panic would let anyone crash the
-    /// server.
+    /// Parsing a malformed certificate must never panic. The server parses certificates from unauthenticated clients,
+    /// so a panic would let anyone crash it.
     #[test]
     fn damaged_certificates_are_read_without_panic() {
         let mut params = CertificateParams::new(["client".to_owned(), "10.0.0.1".to_owned()]).unwrap();

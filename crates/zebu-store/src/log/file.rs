@@ -75,9 +75,9 @@ impl ReadRules {
     /// # Errors
     /// If the disk fails.
     pub(crate) fn of(disk: &dyn Disk, dir: &Path, record_bytes_max: usize) -> Result<Self, StoreError> {
-        // A power failure can leave unwritten sectors between records. The reader tolerates such gaps only in files
-        // that zebu wrote, and normally recognizes those files by the trailer after the last batch. Since the power
-        // failure may have destroyed the trailer too, also read `zebu.newest-log`, which names zebu's last log file.
+        // Read `zebu.newest-log` to learn which log file zebu wrote last. The reader needs to know this because it
+        // tolerates gaps left by a power failure only in zebu's own files. Such files normally end in a recognizable
+        // trailer, but the trailer may have been lost in the same power failure.
         Ok(Self {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
@@ -284,8 +284,8 @@ impl LogFileReader {
         }
     }
 
-    /// Returns `FileEnd::Clean` if the log's data ends at `offset`. Only two things may follow: the trailer that zebu
-    /// writes after each batch of records, and zeros.
+    /// Returns `FileEnd::Clean` if the records end at `offset`. The rest of the file must then contain only zeros and,
+    /// optionally, the trailer that zebu writes after each batch.
     fn clean_end(&self, offset: u64) -> Result<Option<FileEnd>, StoreError> {
         let data_end = self.end_of_data(offset)?;
         let mark = self.mark_before(data_end)?;
@@ -320,16 +320,16 @@ impl LogFileReader {
         Ok(true)
     }
 
-    /// Decides whether the invalid record at `offset` is an interrupted write or damage. `whole` is the size in bytes
-    /// that the record would have if it were intact.
+    /// Decides whether the invalid record at `offset` was caused by an interrupted write or by later damage. `whole` is
+    /// the record's expected size in bytes.
     ///
     /// # Errors
     /// If the record was damaged after it was synced.
     fn judge(&mut self, offset: u64, whole: usize, problem: LogProblem) -> Result<FileEnd, StoreError> {
         let after = self.next_whole_record(offset)?.map(|(_, zxid)| zxid);
-        // Two problems cannot result from an interrupted write. One is a negative or oversized length: unwritten
-        // sectors contain zeros, which can only make a length smaller. The other is a record that has a correct
-        // checksum but holds no transaction: the checksum proves that the record was fully written.
+        // The following defects always count as damage, because an interrupted write cannot cause them:
+        // - A negative or oversized length. Unwritten sectors read as zeros, which can only make a length smaller.
+        // - A record with a correct checksum but no transaction. The checksum proves that the write completed.
         let impossible = matches!(problem, LogProblem::Length(_) | LogProblem::NoTransaction);
         if impossible || !self.never_flushed(offset, whole, after.is_some())? {
             return Err(self.damage(offset, problem, after));
@@ -368,8 +368,8 @@ impl LogFileReader {
         let mut window = Vec::new();
         let mut start = offset + 1;
         while start < self.len {
-            // Each iteration scans `READ_BYTES` bytes but reads twice that amount. A record that starts near the end of
-            // the scanned part then still has its checksum, length and zxid in the buffer.
+            // Read twice as many bytes as this iteration scans. That way, the buffer holds a record's checksum, length
+            // and zxid even if the record starts at the very end of the scanned range.
             window.resize(2 * READ_BYTES, 0);
             let mut count = 0;
             while count < window.len() {

@@ -6,16 +6,16 @@
 //! | int: version 2 | 4 |
 //! | long: database id | 8 |
 //!
-//! Java ZooKeeper always writes the database id 0, and no server reads it. Zebu uses this field for the zxid of the
-//! last transaction before the file. The zxid is stored as its bitwise complement, so that the value is never 0.
+//! Java ZooKeeper always sets the database id to 0 and never reads it. Zebu reuses the field for the zxid of the last
+//! transaction before the file. The zxid is stored as its bitwise complement, so that the value is never 0.
 //!
-//! This field is needed because zxids cannot reveal transactions missing at the end of an epoch: the next epoch starts
-//! at counter 1 either way. Such gaps do occur. A Java server that catches up with a snapshot from its leader keeps its
-//! old log, and may even append to the same file. Once a purge has removed that snapshot, nothing shows that the log
-//! has a gap.
+//! This zxid lets a reader verify that no transaction is missing between two files. It also shows that the file was
+//! written by [`super::LogWriter`], which leaves no gaps within a file.
 //!
-//! The zxid in the header proves that nothing is missing between two files. It also shows that the file was written by
-//! [`super::LogWriter`], which leaves no gaps within a file.
+//! The records alone cannot prove that a log is complete. Every epoch starts at counter 1, so the sequence looks valid
+//! even if the end of the previous epoch is missing. A Java server creates such a gap when it catches up from a
+//! leader's snapshot: it keeps its old log, and may even append to the same file. Once that snapshot has been purged,
+//! no trace of the gap remains.
 
 use zebu_proto::Zxid;
 
@@ -36,8 +36,8 @@ pub(super) fn encode(previous: Zxid) -> [u8; HEADER_LEN] {
     header
 }
 
-/// Returns the zxid that the header records as the last one before this log file. `first` is the file's first zxid.
-/// Returns `None` if the header has no valid value, as in files written by Java servers.
+/// Reads from a log file's header the zxid of the transaction that precedes the file. `first` is the file's first zxid.
+/// Returns `None` if the header holds no valid zxid, as in files written by Java servers.
 pub(super) fn previous(header: &[u8], first: Zxid) -> Option<Zxid> {
     let id = header.get(8..HEADER_LEN)?.try_into().ok()?;
     let previous = Zxid(!i64::from_be_bytes(id));

@@ -11,17 +11,17 @@ use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
 
-/// Maximum number of recent record positions to remember for detecting duplicates. Recent positions are enough: a Java
-/// server may log records twice when it synchronizes with a leader, but it never repeats more records than it received
-/// during that synchronization.
+/// How many of the most recent records the iterator remembers the position of, in order to recognize duplicates. A Java
+/// server may log records twice while synchronizing with a leader. Older records need not be remembered, because the
+/// server repeats at most as many records as it received in that synchronization.
 const REMEMBERED_RECORDS_MAX: usize = 65_536;
 
-/// Returns whether transaction `next` may follow `last` in a log: it must be either the next in the same epoch or the
-/// first in a later epoch.
+/// Returns whether zxid `next` may directly follow `last` in a log. It must be `last + 1`, or the first zxid of a later
+/// epoch.
 ///
 /// Every request that gets a zxid is logged, even a failed one, so a gap within an epoch always means lost
-/// transactions. A standalone Java server has no epochs, so after 2^32 transactions its counter overflows into the next
-/// epoch.
+/// transactions. Note that `last + 1` can be in a new epoch: a standalone Java server lets its 32-bit counter overflow
+/// into the epoch bits.
 pub(crate) fn follows(last: Zxid, next: Zxid) -> bool {
     let is_next = last.0.checked_add(1) == Some(next.0);
     is_next || (next.epoch() > last.epoch() && next.counter() == 1)
@@ -321,9 +321,9 @@ impl LogIterator {
             self.skipped.push(file);
         }
         let is_last = self.upcoming == self.files.len();
-        // Treat an empty file between other log files as damage, because Java ZooKeeper never creates one. An
-        // incomplete record at the end of a file is not an error: after a crash, Java ZooKeeper may leave one and
-        // continue in a new file. The sequence check on the next record then verifies that no transaction is missing.
+        // Only the last log file may be empty. Java ZooKeeper never leaves an empty file earlier in the log, so treat
+        // that as damage. By contrast, any file may end in an incomplete record, because Java ZooKeeper simply starts a
+        // new file after a crash. If a transaction was lost there, the next record's zxid reveals the gap.
         if end == FileEnd::NoHeader && !is_last {
             return Err(reader.damage(0, LogProblem::EmptyFile, None));
         }

@@ -1,11 +1,15 @@
 //! Flush marks: short trailers that zebu writes after each batch of log records. Recovery uses them to distinguish an
 //! interrupted write from damage.
 //!
-//! If the power fails during a flush, any subset of the sectors of that write may have reached the disk, so complete
-//! records may follow a gap. In the log format, this gap looks the same as damage to acknowledged records, which must
-//! never be removed. Therefore each batch of records ends with a mark that contains the offset at which the batch
-//! began. The mark begins with twelve zeros, which every reader of the format, including Java ZooKeeper, takes for the
-//! end of the log. The next batch overwrites the mark.
+//! If the power fails during a flush, only some of the batch's sectors may reach the disk, which can leave a gap
+//! between complete records. The batch was never acknowledged, so it is safe to truncate the log at the gap. However,
+//! damage to acknowledged records can look exactly the same, and truncating there would lose data.
+//!
+//! To tell the two cases apart, the mark stores the offset at which the last batch began. Recovery treats a gap after
+//! that offset as an interrupted write, and a gap before it as an error.
+//!
+//! The mark begins with twelve zero bytes, which Java ZooKeeper and all other readers interpret as the end of the log.
+//! The next batch overwrites the mark.
 //!
 //! | part | bytes |
 //! |---|---|
@@ -16,10 +20,9 @@
 //! | int: Adler-32 of the two longs | 4 |
 //! | end mark, never zero | 1 |
 //!
-//! Recovery blames a gap inside the last batch on the crash, and fails on damage before that batch. The power failure
-//! can also lose the mark itself. The file `zebu.newest-log` then shows that zebu wrote the log file, so recovery still
-//! treats the gap as an interrupted write (see `newest.rs`). Files written by a Java server have no marks, so a gap in
-//! them is always an error.
+//! The mark itself can be lost in the power failure. Recovery still treats the gap as an interrupted write if
+//! `zebu.newest-log` shows that zebu wrote the log file (see `newest.rs`). Files written by a Java server have no
+//! marks, so a gap in them is always an error.
 
 use super::END_MARK;
 use crate::disk::SECTOR_BYTES;
@@ -66,11 +69,11 @@ impl Mark {
     }
 }
 
-/// Returns whether at least one sector of the record at `offset` was never written. Such a sector still contains zeros,
-/// or the previous batch's trailer (the flush mark). `bytes` holds the file's contents from `offset` to the end of the
-/// record's last sector.
+/// Returns whether at least one sector of the record at `offset` was never written. `bytes` holds the file's contents
+/// from `offset` to the end of the record's last sector.
 ///
-/// A record with just a few flipped bits does not match these patterns, so it still counts as damage.
+/// An unwritten sector still has its old contents: zeros, or the previous batch's trailer (the flush mark). A few
+/// flipped bits cannot make a record look like either, so such damage is not mistaken for an interrupted write.
 pub(super) fn sector_missing(bytes: &[u8], offset: u64) -> bool {
     let room = SECTOR_BYTES - offset % SECTOR_BYTES;
     let room = usize::try_from(room).unwrap_or(usize::MAX).min(bytes.len());

@@ -5,22 +5,19 @@
 //! | `zebu.newest-log` | `dataLogDir` | name of the log file |
 //! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist |
 //!
-//! `zebu.newest-log` indicates that the log file has flush marks (`mark.rs`). It holds only the file name, because
-//! early versions of zebu (format 1) also read it and accept nothing else.
+//! `zebu.newest-log` tells recovery that zebu wrote the log file, and therefore ended each batch with a trailer (see
+//! `mark.rs`). It must hold only the file name, because early versions of zebu (on-disk format 1) accept nothing else.
 //!
-//! `zebu.expected-log` lets recovery detect a deleted log file. The file may have held acknowledged transactions, and
-//! nothing else on disk would show that they are missing. When zebu deletes the log file on purpose, it removes the
-//! marker first.
+//! `zebu.expected-log` lets recovery notice that the log file is missing. Nothing else on disk would reveal the loss of
+//! its acknowledged transactions. This marker is stored with the snapshots, so that it works even if the log disk is
+//! not mounted. It omits the log directory's path, so that an operator can move `dataLogDir`.
 //!
-//! The marker is stored with the snapshots, because the whole log directory may be missing, for example if its disk is
-//! not mounted. It does not contain the path of the log directory, so `dataLogDir` can be moved together with the logs.
-//!
-//! A Java server may remove the log file when its leader asks it to truncate, without updating `zebu.expected-log`.
-//! However, it accepts the leader's epoch first, so `acceptedEpoch` no longer matches the marker's second line and
-//! recovery ignores the marker.
-//!
-//! `zebu.expected-log` is written only after the log file contains a complete record. The reason is that early versions
-//! of zebu (format 1) delete log files without complete records.
+//! A log file can also be deleted legitimately. Each such case avoids a false alarm in a different way:
+//! - Zebu removes `zebu.expected-log` before it deletes the log file.
+//! - A Java server may delete the file when a leader tells it to truncate. By then it has accepted that leader's epoch,
+//!   and recovery ignores a marker whose second line does not match `acceptedEpoch`.
+//! - Early versions of zebu delete log files that have no complete record, so the marker is not written until the file
+//!   has one.
 
 use std::path::Path;
 
@@ -61,9 +58,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First zxid in the required log file.
     first: Zxid,
-    /// Value of `acceptedEpoch` when `zebu.expected-log` was written. If the server has since accepted another epoch,
-    /// the new leader may have ordered a truncation that deleted the log file. Recovery then ignores
-    /// `zebu.expected-log`.
+    /// Value of `acceptedEpoch` when this marker was written. Recovery ignores the marker if the epoch has changed
+    /// since, because a new leader may have told the server to truncate its log, which can delete the log file.
     accepted: Option<Epoch>,
 }
 
@@ -111,11 +107,11 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
-    /// Writes the current `acceptedEpoch` to `zebu.expected-log`, so that recovery can again detect a missing log file.
+    /// Updates the epoch in `zebu.expected-log`, so that recovery can again detect a missing log file.
     ///
-    /// Recovery ignores `zebu.expected-log` once the server accepts another epoch, because the new leader may order a
-    /// truncation that deletes the log file. Call this method after the server has synchronized with that leader. From
-    /// then on, neither zebu nor a Java server truncates the log in this epoch. The caller must sync the directory.
+    /// Accepting a new epoch invalidates this marker, because synchronizing with the new leader may truncate the log
+    /// and legitimately delete the file. Call this method once synchronization is complete, since neither zebu nor a
+    /// Java server truncates the log again in the same epoch. The caller must sync the directory.
     pub(crate) fn renew_expected_log(&self) -> Result<(), StoreError> {
         let mut expected = self.expected_log();
         match *expected {
@@ -144,9 +140,9 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the first zxid of the log file named in `zebu.expected-log`. Returns `None` if the marker is missing,
-    /// invalid or out of date. It is out of date if `acceptedEpoch` has changed, because a new leader may have ordered
-    /// a truncation that deleted the log file.
+    /// Returns the first zxid of the log file named in `zebu.expected-log`, or `None` if that marker file is missing or
+    /// invalid. Also returns `None` if `acceptedEpoch` has changed since the marker was written, because a new leader
+    /// may have told this server to truncate its log, which can delete the log file.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {
@@ -156,8 +152,9 @@ impl Shared {
         Ok(is_true.then_some(note.first))
     }
 
-    /// Reads the epoch in `acceptedEpoch`. Returns `Some(None)` if the file does not exist, and `None` if it does not
-    /// contain a number. The latter is not an error, because a standalone server tolerates an invalid file.
+    /// Reads the `acceptedEpoch` file. Returns `Some(None)` if the file does not exist, and `None` if its contents are
+    /// not a number. Invalid contents are not an error, because they must not prevent a standalone server from
+    /// starting.
     fn accepted_epoch(&self) -> Result<Option<Option<Epoch>>, StoreError> {
         match self.read_epoch(EpochFile::Accepted) {
             Ok(accepted) => Ok(Some(accepted)),
@@ -169,10 +166,9 @@ impl Shared {
     /// Checks that the newest log file has not gone missing, since it may hold acknowledged transactions. A missing
     /// file is accepted if the newest snapshot, at zxid `base`, covers it.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // Accept a missing log file if it starts at or before the snapshot's zxid. The log switches to a new file after
-        // each snapshot, so the snapshot normally covers the whole old file. However, a batch that was being written
-        // when the snapshot began may have added a few newer transactions to the old file. This check does not detect
-        // their loss.
+        // A missing log file that starts at or before the snapshot's zxid is assumed to be covered by the snapshot,
+        // because the log rolls over to a new file after each snapshot. Known limitation: if a batch was being written
+        // when the snapshot began, the file may also have held a few newer transactions, whose loss goes undetected.
         let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
         match self.noted_log()?.filter(|first| !is_replaced(first)) {
             None => Ok(()),

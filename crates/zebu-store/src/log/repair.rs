@@ -38,9 +38,10 @@ pub(crate) fn cut_at(disk: &dyn Disk, path: &Path, offset: u64) -> Result<(), St
     cut().map_err(|error| StoreError::io("truncate", path, error))
 }
 
-/// Replaces a log file with a writable copy if this process lacks write permission. The file may date from a time when
-/// the server ran as root, or come from a read-only backup. Java ZooKeeper needs no such step, because it never writes
-/// to old log files.
+/// Replaces a log file with a writable copy if this process lacks write permission for it.
+///
+/// This can happen if the server once ran as root, or if the file was restored from a read-only backup. Zebu needs
+/// write access to repair the file, whereas Java ZooKeeper never writes to old log files.
 ///
 /// # Errors
 /// If the disk fails. The file is then unchanged.
@@ -87,10 +88,12 @@ pub(crate) fn cut_out(disk: &dyn Disk, reader: &LogFileReader, parts: &[Range<u6
 
 /// Rewrites the last batch of a log file, sets the file length again, and syncs the file.
 ///
-/// After a failed sync, the operating system may have given up on dirty pages even though reads still return them. A
-/// second sync then succeeds without writing these pages, and the next power failure loses them. Only data that is
-/// written again is certain to reach the disk. The same applies to a truncation ([`cut_at`]): the removed bytes could
-/// reappear ahead of the next log file's transactions.
+/// Syncing alone is not enough if an earlier sync failed. The operating system may then have marked the unwritten pages
+/// as clean, so that reads still return the data but no later sync writes it to disk. Rewriting the data makes the
+/// pages dirty again.
+///
+/// The length is set again in case the failed sync followed a truncation ([`cut_at`]). Otherwise, a power failure could
+/// bring the removed bytes back, in the middle of the log.
 ///
 /// # Errors
 /// If the disk fails.

@@ -5,10 +5,10 @@ use zebu_proto::Zxid;
 /// Tracks when the log must roll over to a new file. The log rolls over after each snapshot, so that old files can be
 /// deleted.
 ///
-/// On a slow disk, the log can lag behind a snapshot, and the rollover must wait until the log has caught up. The
-/// reason is that recovery tolerates a missing log file if the snapshot contains that file's first transaction. For
-/// example, with a snapshot at zxid 100, recovery would notice the loss of a file that starts at 101, but not of one
-/// that starts at 99.
+/// The new file must start after the snapshot's zxid. If it started earlier and later went missing, recovery would
+/// assume that the snapshot covered the file, and would not report the loss. On a slow disk the log can lag behind the
+/// snapshot, so the rollover may have to wait. For example, after a snapshot at zxid 100, the log does not roll over
+/// until transaction 101 is about to be appended.
 #[derive(Debug, Default)]
 pub struct LogRolls {
     /// Pending rollovers. Each entry is the last zxid of a snapshot, and the new log file must start after that zxid.
@@ -21,9 +21,8 @@ impl LogRolls {
         self.after.push(last);
     }
 
-    /// Returns whether a scheduled rollover is due before transaction `next`. If so, the caller must call
-    /// [`LogWriter::roll`](crate::LogWriter::roll). Clears all rollovers that are due, so each snapshot causes at most
-    /// one.
+    /// Returns whether the caller must call [`LogWriter::roll`](crate::LogWriter::roll) before appending transaction
+    /// `next`. Rollovers that are due are removed from the schedule, so each is reported only once.
     pub fn take_due(&mut self, next: Zxid) -> bool {
         let count = self.after.len();
         self.after.retain(|last| *last >= next);

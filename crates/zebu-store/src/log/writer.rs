@@ -16,32 +16,37 @@ use crate::{DiskFile, StoreError, layout};
 const PREALLOC_MARGIN_BYTES: u64 = 4096;
 /// Size at which buffered records are written to the file. This bounds the memory used by a large batch.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
-/// The log file is filled with zeros ahead of the records, one chunk at a time. This is the chunk size ("step" in the
-/// table below). The first write into a chunk zeroes the rest of that chunk. Later writes within the chunk do not
-/// change the file's metadata, so they sync faster.
+/// Size of the chunks in which the log file is filled with zeros ahead of the records.
 ///
-/// The table shows the median and 99th-percentile flush times in microseconds, for batches of 1 to 300 records of 166
-/// bytes each, measured on ext4 in a virtual machine. The first row is Java ZooKeeper's approach: it extends the file
-/// by writing its last byte, so blocks are allocated as they are written. `fallocate` was no faster: its blocks are
-/// marked as unwritten, and clearing that mark updates the metadata. Zeroing the whole file at once gave the same flush
-/// times, but caused a single stall of 40 to 180 ms.
+/// The first write into a chunk fills the rest of the chunk with zeros, which allocates its disk blocks. Later writes
+/// to the chunk then sync faster, because they do not change the file's metadata.
 ///
-/// | step | 1 record | 10 | 100 | 300 |
+/// The table shows flush times in microseconds (median, 99th percentile) for batches of 166-byte records, measured on
+/// ext4 in a virtual machine. The row "none" is Java ZooKeeper's approach, which extends the file by writing only its
+/// last byte, and so allocates no blocks in advance.
+///
+/// | chunk size | 1 record | 10 | 100 | 300 |
 /// |---|---|---|---|---|
 /// | none | 113, 205 | 127, 240 | 210, 300 | 263, 440 |
 /// | 64 KiB | 118, 260 | 119, 245 | 142, 275 | 262, 350 |
 /// | 256 KiB | 112, 190 | 118, 260 | 141, 420 | 175, 570 |
 /// | 1 MiB | 115, 195 | 125, 200 | 142, 865 | 175, 945 |
+///
+/// Two alternatives were rejected. `fallocate` brought no gain, because it flags blocks as unwritten, and clearing that
+/// flag is itself a metadata update. Zeroing the whole file at once gave the same flush times as chunks, but caused a
+/// single stall of 40 to 180 ms.
 const ZERO_STEP_BYTES: u64 = 256 << 10;
-/// Size of the first zero-filled chunk in a log file. The first write is already slow, because it has to create the
-/// file. This chunk is smaller than later ones so that it adds little to that delay.
+/// Size of the first zero-filled chunk in a log file. It is smaller than later chunks to avoid further delaying the
+/// first write, which already has to create the file.
 const FIRST_ZERO_STEP_BYTES: u64 = 16 << 10;
-/// Size of each write that zeroes a chunk after a small batch. Recent Linux kernels cache the data of a large write as
-/// one unit (a folio), and ext4 visits every block of that unit on each later write and sync. Smaller units make the
-/// flush of a single record about 7 % faster.
+/// Size of the short writes into which the zero padding after a small batch is split.
+///
+/// A single large write would slow down later flushes. Recent Linux kernels cache its data as one unit (a folio), and
+/// ext4 then visits every block of that unit on each write and sync. Splitting the write makes flushing a single record
+/// about 7% faster.
 const ZERO_PIECE_BYTES: u64 = 16 << 10;
-/// Maximum size of a batch that counts as small. Larger batches fill a chunk in few flushes, so for them the extra
-/// system calls would cost more than they save.
+/// Largest batch for which the zero padding is split into short writes. The split costs extra system calls, and pays
+/// off only if many flushes then go to the padded space. Larger batches use up that space in a few flushes.
 const SMALL_BATCH_BYTES_MAX: usize = 512;
 
 /// Appends transactions to the end of the log.
@@ -77,8 +82,8 @@ struct OpenLog {
     zeroed: u64,
     /// Whether anything was written since the last sync.
     dirty: bool,
-    /// The log file's first zxid. The first flush uses it to record the file's name in `zebu.expected-log`, and then
-    /// sets this field to `None`.
+    /// The file's first zxid, or `None` once the file has been recorded in the `zebu.expected-log` marker, which
+    /// happens at the first flush.
     unnoted: Option<Zxid>,
 }
 
@@ -304,8 +309,8 @@ impl OpenLog {
         Ok(())
     }
 
-    /// Writes a small batch and the zeros that follow it. The first write holds the whole batch, and each write but the
-    /// last ends at a multiple of [`ZERO_PIECE_BYTES`].
+    /// Writes a small batch of records and the zero padding after it, using several short writes. The records all go
+    /// into the first write. The padding is split at file offsets that are multiples of [`ZERO_PIECE_BYTES`].
     fn write_in_pieces(&self, mut bytes: &[u8]) -> io::Result<()> {
         let mut offset = self.position;
         let mut end = (offset + SMALL_BATCH_BYTES_MAX as u64 + MARK_BYTES_U64).next_multiple_of(ZERO_PIECE_BYTES);

@@ -78,8 +78,8 @@ pub fn files(disk: &SimDisk, dir: &Path, prefix: &str) -> Vec<(Zxid, PathBuf)> {
     files
 }
 
-/// Returns the offset at which Java ZooKeeper stops reading a log file: the end of the file, or an incomplete record.
-/// Java ZooKeeper leaves the rest of the file unchanged and continues in another file.
+/// Returns the offset at which Java ZooKeeper stops reading a log file: the end of the file, or the first incomplete
+/// record. Java ZooKeeper does not repair the file, but writes new transactions to a new one.
 #[must_use]
 pub fn end_of_log(bytes: &[u8]) -> usize {
     let mut end = LOG_HEADER_BYTES.min(bytes.len());

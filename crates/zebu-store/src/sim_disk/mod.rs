@@ -1,12 +1,13 @@
-//! An in-memory disk that simulates the faults of real disks. All faults are determined by a seed.
+//! An in-memory disk that simulates the faults of real disks. It supports only one process.
 //!
 //! The disk keeps two versions of every file: the current contents, which programs read, and the durable contents,
-//! which remain after a power failure. A sync makes the current contents durable. At a crash, any subset of the
-//! unsynced sectors may become durable as well. If a name was created, renamed or removed and its directory was not
-//! synced, either state may remain. Durable data is damaged only on request ([`SimDisk::damage`]). The disk supports
-//! only one process.
+//! which remain after a power failure. A sync makes the current contents durable. Durable data is never corrupted
+//! unless a test calls [`SimDisk::damage`].
 //!
-//! The same seed and the same calls always produce the same faults and the same bytes.
+//! In a crash, each unsynced sector may or may not survive. Likewise, a file creation, rename or removal may be undone
+//! if the directory has not been synced since.
+//!
+//! Faults are chosen from a seed, so the same seed and the same calls always produce the same faults and file contents.
 
 pub mod java;
 mod random;
@@ -34,9 +35,9 @@ pub enum Fault {
     /// The power fails during the operation, which may be partly complete. Every later call fails until
     /// [`SimDisk::restart`].
     Crash,
-    /// The operation fails with an I/O error. A write may be partly complete. A failed sync persists an arbitrary
-    /// subset of the data and discards the rest, so a later sync succeeds without writing the discarded data, as on
-    /// Linux.
+    /// The operation fails with an I/O error. A failed write may have written part of its data. A failed sync persists
+    /// an arbitrary subset of the data and drops the rest. As on Linux, retrying the sync reports success, but does not
+    /// write the dropped data.
     Error,
     /// The operation fails because the disk is full, and changes nothing.
     Full,
@@ -73,8 +74,8 @@ impl SimDisk {
         self.state().planned = Some((operation, fault));
     }
 
-    /// From now on, makes each operation that modifies the disk fail with a probability of about 1 in `one_in`. 0
-    /// disables these failures.
+    /// Makes operations that modify the disk fail at random from now on. For example, a value of 100 fails about one
+    /// operation in 100. Pass 0 to turn these failures off.
     pub fn set_error_rate(&self, one_in: u64) {
         self.state().error_one_in = one_in;
     }
@@ -126,8 +127,8 @@ impl SimDisk {
         self.state().contents(path).map(<[u8]>::to_vec)
     }
 
-    /// Changes a file's contents durably. This does not count as a disk operation. Creates the file and its directory
-    /// if they are missing.
+    /// Edits a file directly, for example to corrupt it. The edit is durable at once, and is not counted as a disk
+    /// operation. Creates the file and its directory if they are missing.
     pub fn damage(&self, path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
         self.state().damage(path, change);
     }

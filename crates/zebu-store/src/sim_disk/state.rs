@@ -12,8 +12,8 @@ use crate::DirEntry;
 /// Inode number shared by all directories.
 const DIRECTORY: u64 = 0;
 
-/// Inodes by path. Paths are compared as strings, because comparing their components takes several times as long and
-/// simulated servers do it very often.
+/// Maps paths to inode numbers. The keys are plain strings for speed: simulated servers look up paths very often, and
+/// comparing `Path` values component by component takes several times as long.
 type Names = BTreeMap<OsString, u64>;
 
 #[derive(Debug)]
@@ -306,8 +306,8 @@ impl State {
     }
 
     pub(super) fn restart(&mut self) {
-        // As in a journalling file system, file creations, renames and removals become durable in the order in which
-        // they were made. Keep a random number of the oldest pending ones, and discard the rest.
+        // Keep the first few pending directory changes (a random number) and discard the rest. This imitates a
+        // journalling file system, where creations, renames and removals reach the disk in order.
         let done = self.random.below(self.name_changes.len() as u64 + 1);
         self.keep_names(done, |_| true);
         self.name_changes.clear();
@@ -338,9 +338,8 @@ impl State {
         let inode = *self.names.entry(path.into()).or_insert(self.next_inode);
         self.next_inode = self.next_inode.max(inode + 1);
         if self.durable_names.get(path.as_os_str()) != Some(&inode) {
-            // Make the file's name durable, along with all other pending directory changes. The name may come from an
-            // unsynced rename, so persisting it alone could leave the file with both its old and its new name after a
-            // crash.
+            // Persist all pending directory changes, not just this file's entry. Otherwise, if the file has just been
+            // renamed, it could exist under both its old and its new name after a crash.
             self.keep_names(u64::MAX, |_| true);
             self.durable_names.insert(path.into(), inode);
         }
@@ -413,8 +412,8 @@ impl State {
         self.name_changes.push(change);
     }
 
-    /// Persists pending directory changes (creations, renames and removals), oldest first. Considers only the changes
-    /// that `chosen` accepts, and stops after `count` of them.
+    /// Makes the oldest `count` pending directory changes (creations, renames and removals) durable. Skips changes that
+    /// do not match the predicate `chosen`.
     fn keep_names(&mut self, mut count: u64, chosen: impl Fn(&NameChange) -> bool) {
         let mut left = Vec::new();
         for change in std::mem::take(&mut self.name_changes) {
@@ -484,9 +483,9 @@ impl Change {
         }
     }
 
-    /// Extends a write to sector boundaries, because a disk writes only whole sectors. The extra bytes come from
-    /// `data`, the file's contents after the write. As a side effect, the write can restore neighboring bytes that a
-    /// failed sync had discarded.
+    /// Pads a write to sector boundaries, because a disk writes only whole sectors. The padding is taken from `data`,
+    /// the file's current contents. If an earlier failed sync dropped other bytes in these sectors, they get a second
+    /// chance to reach the disk.
     fn in_whole_sectors(self, data: &[u8]) -> Self {
         let Self::Write { offset, bytes } = self else {
             return self;

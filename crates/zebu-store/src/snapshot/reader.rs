@@ -80,7 +80,7 @@ fn contents_look_whole(disk: &dyn Disk, snapshot: &SnapshotFile) -> bool {
 /// Passes the entire contents of `snapshot` to `sink`, which must be empty, and verifies all checksums.
 ///
 /// # Errors
-/// If the snapshot is damaged, or `sink` refuses its contents. The state of the sink is then undefined.
+/// If the snapshot is damaged, or `sink` rejects the data. The state of the sink is then undefined.
 pub(crate) fn load(
     disk: &dyn Disk,
     snapshot: &SnapshotFile,
@@ -270,8 +270,7 @@ impl Stream<'_> {
         }
     }
 
-    /// Verifies the checksum and end mark (together, the "seal") at the cursor. The checksum must match all bytes
-    /// before it.
+    /// Reads and verifies a seal: a checksum of all preceding bytes, followed by an end mark.
     fn seal(&mut self) -> Result<(), StoreError> {
         while self.filled - self.read < SEAL_BYTES {
             if !self.fill()? {

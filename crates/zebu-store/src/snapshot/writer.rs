@@ -17,8 +17,8 @@ use crate::{Compression, DiskFile, SnapshotFile, StoreError, layout};
 
 /// Size of the file write buffer.
 const WRITE_BYTES: usize = 256 << 10;
-/// Number of bytes written between syncs. A single large sync at the end would stall log flushes on the same disk,
-/// because journalling file systems write out file data before committing other metadata changes.
+/// Number of snapshot bytes to write between syncs. Syncing only at the end would stall the transaction log if it is on
+/// the same disk, because a journalling file system can make a log flush wait for all pending snapshot data.
 const STEP_BYTES: u64 = 4 << 20;
 
 /// A snapshot that is being written. It has a temporary name until it is complete and durable.
@@ -116,15 +116,14 @@ impl SnapshotWriter {
 
     /// Completes the snapshot like [`SnapshotWriter::finish`], and removes all other snapshots and the whole log.
     ///
-    /// Used when a server receives its state from a leader. The server's old files belong to a different history, which
-    /// new transactions must never extend (ZOOKEEPER-2846).
-    ///
-    /// After a crash, the directory holds either the old history or the new snapshot.
+    /// Use this for a snapshot received from a leader. The old files must go because they belong to a different history
+    /// than the transactions that the leader sends next (ZOOKEEPER-2846).
     ///
     /// If the snapshot is from a later epoch than [`crate::EpochFile::Current`], the stored epoch is raised to match.
-    /// This holds even after a crash, provided that the snapshot survives. The stored epoch is never lowered.
+    /// It is never lowered. After a crash during this call, the server recovers either the old history, or the new
+    /// snapshot together with the raised epoch.
     ///
-    /// No [`crate::LogWriter`] may exist during this call.
+    /// Must not be called while a [`crate::LogWriter`] exists.
     ///
     /// # Errors
     /// If the disk fails.

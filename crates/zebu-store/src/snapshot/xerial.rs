@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 pub(super) const HEADER: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
 /// Uncompressed block size in bytes. Same as the Xerial library's default.
 const BLOCK_BYTES: usize = 32 << 10;
-/// Maximum block size, compressed or uncompressed. The Xerial library's block size is configurable, but always far
-/// smaller.
+/// Largest block that the decoder accepts, compressed or uncompressed. The Xerial library lets users choose a block
+/// size, but real blocks are far below this limit.
 const BLOCK_BYTES_MAX: usize = 64 << 20;
 
 /// Decompresses a stream.

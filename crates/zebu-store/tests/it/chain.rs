@@ -50,8 +50,8 @@ fn a_missing_file_at_the_end_is_refused() {
     bench.remove("log.6");
     assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(9));
 
-    // Pretend that Java ZooKeeper ran on this directory and accepted a new leader's epoch. That leader may have ordered
-    // a log truncation, which can delete a whole file. The missing log file is therefore not an error.
+    // Pretend that a Java server ran in this directory and accepted a new epoch. The missing log file is then not an
+    // error, because the new leader may have told that server to truncate its log.
     let bench = written();
     bench.put("acceptedEpoch", b"4");
     bench.remove("log.6");
@@ -82,8 +82,9 @@ fn a_new_epoch_must_begin_with_its_first_transaction() {
     assert_eq!(bench.damage().problem, LogProblem::Gap(Zxid(EPOCH + 2)));
 }
 
-/// A Java server saved its leader's tree as a snapshot, and was killed while overwriting that file with a new snapshot.
-/// The tree's transactions are not in any log.
+/// A Java server receives a snapshot from its leader, and is later killed while overwriting that file with a snapshot
+/// of its own. The leader's snapshot held transactions that are not in the local log, so recovery must report data
+/// loss.
 #[test]
 fn an_unfinished_snapshot_is_an_error_if_the_log_continues_after_it() {
     let unfinished = |zxids: &[i64]| {
@@ -97,14 +98,15 @@ fn an_unfinished_snapshot_is_an_error_if_the_log_continues_after_it() {
     };
     let error = unfinished(&[2 * EPOCH + 1, 2 * EPOCH + 2]).unwrap_err();
     assert!(matches!(error, StoreError::SnapshotLost { .. }), "{error}");
-    // Recovery succeeds in the next two cases, despite the incomplete snapshot. If the log ends before the snapshot's
-    // zxid, the missing transactions may never have reached the disk. If the log contains that zxid, nothing is
-    // missing.
+    // In the next two cases, the incomplete snapshot is no evidence of data loss, so recovery succeeds. In the first,
+    // the log ends before the snapshot's zxid, as it would if one crash had interrupted both files. In the second, the
+    // log contains all of the snapshot's transactions.
     assert_eq!(unfinished(&[]).unwrap(), Zxid(3));
     assert_eq!(unfinished(&[EPOCH + 1, EPOCH + 9]).unwrap(), Zxid(EPOCH + 9));
 }
 
-/// A Java server was killed while writing a snapshot that included transactions it had not logged yet.
+/// A Java server is killed while writing a snapshot that is ahead of its log. Recovery must skip the unfinished
+/// snapshot instead of reporting data loss.
 #[test]
 fn an_unfinished_compressed_snapshot_is_not_damage() {
     for (compression, suffix) in [(Compression::Gz, ".gz"), (Compression::Snappy, ".snappy")] {
@@ -134,9 +136,9 @@ fn an_unfinished_compressed_snapshot_is_not_damage() {
     }
 }
 
-/// A snapshot from the start of an epoch (zxid counter 0) may have come from a leader. A leader sends a snapshot in
-/// place of the transactions that a server missed, so those transactions never reach the local log. If such a snapshot
-/// is damaged, recovery must fail unless the log is known to have no gap.
+/// If a snapshot from the start of an epoch (zxid counter 0) is damaged, recovery may fall back on the log only if the
+/// log is known to have no gap. The snapshot may have come from a leader, in which case it can contain transactions
+/// that this server never logged.
 #[test]
 fn a_damaged_snapshot_from_the_start_of_an_epoch_is_an_error_unless_the_log_is_complete() {
     let recovered = |log: fn(&Bench)| {
@@ -213,7 +215,8 @@ fn the_zxid_of_a_standalone_server_overflows_into_the_next_epoch() {
     assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(2 * EPOCH + 2));
 }
 
-/// The snapshot came from a leader. The older log files belong to this server's previous history.
+/// A server that catches up from a leader's snapshot has a gap between its old log files and that snapshot. Recovery
+/// must accept the gap.
 #[test]
 fn transactions_missing_before_the_snapshot_are_not_needed() {
     let bench = Bench::new();
@@ -258,10 +261,11 @@ fn a_torn_tail_before_another_log_file_is_accepted_if_no_transaction_is_missing(
     }
 }
 
-/// A power failure leaves a gap in zebu's last batch of log records, and also loses the batch's trailer. A Java server
-/// then takes over: it reads up to the gap, and starts a new log file. At its next startup, zebu must truncate the old
-/// file at the gap. It must do so even if a snapshot covers that file, because a later recovery may have to manage
-/// without the snapshot.
+/// A power failure leaves zebu's last batch of log records with a gap and without its trailer. A Java server then runs
+/// in the same directory, reads up to the gap, and starts a new log file.
+///
+/// When zebu starts again, it must truncate the old file at the gap. This is necessary even if a snapshot covers the
+/// file, because recovery would need the file again if that snapshot became unreadable.
 #[test]
 fn a_gap_in_the_last_batch_is_removed_after_a_java_server_has_continued() {
     for has_snapshot in [false, true] {
@@ -414,8 +418,8 @@ fn recovery_fails_if_all_snapshots_are_damaged() {
     );
 }
 
-/// An operator restores a backup that consists of a single snapshot, and the copy is interrupted. If recovery accepted
-/// this, the server would start with an empty database and vote.
+/// An operator restores a backup that consists of a single snapshot, but only part of the file is copied. Recovery must
+/// fail, or the server would take part in elections with an empty database.
 #[test]
 fn an_incomplete_snapshot_alone_is_not_treated_as_a_new_database() {
     for (compression, suffix) in [(Compression::None, ""), (Compression::Gz, ".gz")] {
@@ -440,19 +444,21 @@ fn an_incomplete_snapshot_alone_is_not_treated_as_a_new_database() {
             bench.put(&name, &vec![1; len]);
         }
         bench.change(&name, |bytes| bytes.truncate(len / 2));
-        // Recovery must fail if `currentEpoch` has reached the snapshot's epoch. A server updates `currentEpoch` only
-        // after saving the whole snapshot, so the snapshot must have been complete once and truncated later.
+        // If `currentEpoch` has reached the truncated snapshot's epoch, recovery must fail. A server updates
+        // `currentEpoch` only after saving the whole snapshot, so an interrupted write cannot explain the missing
+        // bytes.
         bench.put("currentEpoch", b"2");
         bench.recover().unwrap_err();
-        // A new Java member was interrupted while receiving this snapshot from its leader. The member's initial
-        // `snapshot.0` was never synced, so it is empty.
+        // With `currentEpoch` at 0, recovery must succeed. The directory now looks like that of a new Java server that
+        // crashed while receiving a snapshot from its leader. Its `snapshot.0` is empty because it was never synced.
         bench.put("currentEpoch", b"0");
         bench.put("snapshot.0", b"");
         assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(0));
     }
 }
 
-/// A Java server with a full disk restarts repeatedly, leaving an empty snapshot each time.
+/// A Java server with a full disk leaves an empty snapshot behind at every restart. Recovery must skip them all,
+/// however many there are.
 #[test]
 fn any_number_of_incomplete_snapshots_is_skipped() {
     let bench = Bench::new();
@@ -475,9 +481,9 @@ fn every_flipped_bit_in_a_snapshot_is_detected() {
         bench.put("snapshot.0", &whole);
         bench.change("snapshot.0", |bytes| bytes[index] ^= 1 << (index % 8));
         let result = bench.recover();
-        // The snapshot's checksums detect a flipped bit anywhere, even in bytes 4 to 15 (the version and database id),
-        // which Java ZooKeeper otherwise ignores. The exception is the end mark in the last 5 bytes. Damage there looks
-        // like an interrupted write, so recovery skips the snapshot.
+        // A flipped bit causes a checksum error, so recovery must fail. This includes bytes 4 to 15 (the version and
+        // database id), whose values Java ZooKeeper ignores. Only the last 5 bytes, the end mark, are different:
+        // without a valid end mark the snapshot looks unfinished, so recovery skips it and succeeds.
         let interrupted = index >= whole.len() - 5;
         assert_eq!(result.is_ok(), interrupted, "byte {index}");
     }
@@ -578,8 +584,9 @@ fn a_directory_is_not_trusted_while_it_is_refilled() {
     assert!(!trusted() && !trusted());
     refill(None);
     assert!(trusted());
-    // The marker file `zebu.refilling`, which flags incomplete data, must be ignored once the server has joined a later
-    // epoch. A Java server may have fetched the rest of the data, and would not have removed the marker.
+    // The marker file `zebu.refilling` says that the leader of epoch 5 is still restoring this server's data. Once the
+    // server has joined epoch 6, the marker must be ignored: a Java server may have completed the restore in this
+    // directory, and Java ZooKeeper never removes the marker.
     refill(Some(5));
     follow(6);
     assert!(trusted());

@@ -58,8 +58,8 @@ fn run_server(disk: &SimDisk, promised: &mut Promised, dice: &mut Dice, batches:
     assert!(recovered.damaged_snapshots.is_empty(), "{recovered:?}");
     let expected: Vec<_> = (base + 1..=last).map(|zxid| (Zxid(zxid), body(zxid))).collect();
     assert!(seen.txns == expected, "other transactions than were logged");
-    // From now on, every recovered transaction must survive a crash, even if it was never flushed. A real server could
-    // already have passed it on to other servers.
+    // Require every recovered transaction to survive later crashes, even if it was never flushed. After recovery, a
+    // real server may send these transactions to other servers, so it must not lose them.
     promised.flushed = last;
     promised.appended = last;
     let epochs = store.load_epochs(recovered.last_zxid)?;
@@ -138,7 +138,8 @@ fn acknowledged_data_survives_a_power_failure_at_each_operation() {
     }
 }
 
-/// After a small batch, the log is filled with zeros in several writes, and any of them may fail.
+/// After a small batch of records, the log writer zero-fills the space ahead using several short writes. No
+/// acknowledged record may be lost, whichever of these writes fails.
 #[test]
 fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
     let open = |disk: &SimDisk| {
@@ -148,7 +149,8 @@ fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
         };
         Store::open(Arc::new(disk.clone()), options).unwrap()
     };
-    // The first record nearly fills the space that a new log has zeroed, so one of the small ones must zero more.
+    // A new log file starts with 16 KiB of zero-filled space. The first record takes up most of that space, so one of
+    // the three small records forces the writer to zero-fill the next chunk.
     let records = [(1, 15_600), (2, 300), (3, 300), (4, 300)].map(|(zxid, bytes)| (Zxid(zxid), txn(zxid, bytes)));
     for fault in [Fault::Crash, Fault::Error, Fault::Full] {
         for operation in 0.. {
@@ -167,7 +169,8 @@ fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
             assert!(seen.txns.len() >= flushed, "{fault:?} at operation {operation}");
             assert!(records.starts_with(&seen.txns), "{fault:?} at operation {operation}");
             if flushed == records.len() {
-                // Each small record needs a write and a sync, and the zeros need five more writes.
+                // Check the number of disk operations: a write and a sync for each of the three small records, plus
+                // five writes to zero-fill the space after them.
                 assert_eq!(operation, 3 * 2 + 5);
                 break;
             }
@@ -419,8 +422,8 @@ fn a_power_failure_during_a_truncation_leaves_a_valid_log() {
     }
 }
 
-/// Regression test: when syncing a truncated log failed, the sync was not retried at the next startup. A power failure
-/// then brought back the removed transactions, followed by newer ones that conflicted with them.
+/// Regression test. If the sync after a log truncation failed, the next startup did not retry it. A later power failure
+/// could then undo the truncation, leaving the log with both the removed transactions and their replacements.
 #[test]
 fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
     let to = 47;
@@ -458,8 +461,8 @@ fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
     }
 }
 
-/// If the snapshot and log directories are separate, syncing one does not sync the other. The old log must not be
-/// removed until the snapshot that replaces it is durable.
+/// The old log must not be removed until the snapshot that replaces it is durable. This test puts them in separate
+/// directories, where syncing the log's removal does not also make the snapshot durable.
 #[test]
 fn failed_installation_and_two_failed_recoveries_lose_no_history() {
     /// An upper bound on the number of disk operations that one recovery performs in this test.
@@ -477,8 +480,8 @@ fn failed_installation_and_two_failed_recoveries_lose_no_history() {
         write_log(&store, 0, 1..=old);
         disk
     };
-    // Restarts the process and runs `step` with a fault at its `operation`-th disk operation. Returns whether `step`
-    // failed.
+    // Simulates a process restart, and then runs `step` while injecting `fault` into one of its disk operations,
+    // selected by the index `operation`. Returns whether `step` failed.
     let fails = |disk: &SimDisk, operation, fault, step: &dyn Fn(&Store) -> Result<(), StoreError>| {
         disk.kill();
         let store = open(disk).unwrap();
@@ -519,8 +522,8 @@ fn failed_installation_and_two_failed_recoveries_lose_no_history() {
     assert!(cases_with_three_faults > 0, "the faults must hit the recoveries");
 }
 
-/// Java ZooKeeper does not sync its snapshots, so truncation must sync the snapshot that it keeps before it removes
-/// newer ones.
+/// Before truncation deletes newer snapshots, it must sync the one that it keeps. That snapshot may have been written
+/// by Java ZooKeeper, which does not sync its snapshots.
 #[test]
 fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
     for seed in 0..20 {

@@ -146,8 +146,8 @@ fn zeros_up_to_the_end_are_a_torn_write_and_zeros_between_records_are_damage() {
             if first == COUNT || (nothing_follows && !bench.exists("zebu.newest-log")) {
                 check_prefix(&bench.recover().unwrap().0, first - 1);
             } else {
-                // Recovery must fail, because an interrupted write cannot explain these zeros. Either complete records
-                // follow the zeros, or the trailer of the last batch shows that the zeros lie in an earlier batch.
+                // Recovery must fail, because the zeros are not part of the last write. This is evident from the
+                // complete records after them, or from the log's trailer, which says where the last batch began.
                 let damage = bench.damage();
                 assert_eq!(damage.offset, start(first) as u64);
                 assert_eq!(damage.after.is_none(), nothing_follows);
@@ -242,9 +242,9 @@ fn an_unknown_transaction_with_a_correct_checksum_is_refused() {
     assert_eq!(bench.damage().problem, LogProblem::NoTransaction);
 }
 
-/// Creates a log of transactions 1 to 6, as written by a Java server whose disk filled up. The transactions up to
-/// `before` are written normally. Of the remaining ones, only the first `room` bytes fit on the disk. The server then
-/// retries, and appends all the remaining transactions after this partial write.
+/// Creates a log of transactions 1 to 6, as written by a Java server whose disk filled up. The log has three parts: the
+/// transactions up to zxid `before`, a failed attempt to write the rest that stops after `room` bytes, and a complete
+/// second attempt.
 fn with_partial_write(before: i64, room: usize) -> Bench {
     let (bench, name) = java();
     bench.change(&name, |bytes| {
@@ -309,8 +309,8 @@ fn a_transaction_missing_after_a_partial_write_is_refused() {
     }
 }
 
-/// `cp` reads the start of the log, the server writes several batches, and then `cp` reads the rest. The resulting gap
-/// is indistinguishable from damage, so the error must explain how to make the copy usable.
+/// Simulates copying the log of a running server, which appends several batches while the copy is in progress. The copy
+/// ends up with a gap that looks like damage, so the error message must explain how to make the copy usable.
 #[test]
 fn a_log_copied_while_it_grew_can_be_cut_where_the_error_says() {
     let states: Vec<Vec<u8>> = {

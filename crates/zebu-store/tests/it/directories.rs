@@ -24,7 +24,8 @@ fn data_directory_that_is_a_file_or_a_dangling_link_is_named_as_such() {
     }
 }
 
-/// The snapshot may be intact, so the message must not suggest removing or replacing anything.
+/// A snapshot that the server lacks permission to read may well be intact, so the error message must not suggest
+/// removing or replacing it.
 #[test]
 fn snapshot_without_read_permission_needs_only_the_permission() {
     let newest = StoreError::Io {

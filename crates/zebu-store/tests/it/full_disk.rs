@@ -22,8 +22,8 @@ fn with_incomplete_record(rest: usize) -> Bench {
 
 #[test]
 fn an_incomplete_record_is_removed_although_the_disk_is_full() {
-    // A record starts with a 32-bit checksum in an 8-byte field, so its first four bytes are zeros and look like unused
-    // space. The shortest detectable incomplete record therefore has five bytes.
+    // Keep at least five bytes of the incomplete record. A record's first four bytes are always zero (the upper half of
+    // the 8-byte checksum field), so recovery would mistake anything shorter for unused space.
     for rest in 5..60 {
         let bench = with_incomplete_record(rest);
         bench.disk.set_capacity(Some(bench.disk.used_bytes()));
@@ -34,7 +34,8 @@ fn an_incomplete_record_is_removed_although_the_disk_is_full() {
     }
 }
 
-/// If the disk is out of inodes, the backup file cannot even be created.
+/// Recovery normally backs up the bytes that it removes from the log. A full disk can make any step of the backup fail,
+/// including the creation of the file if there are no free inodes.
 #[test]
 fn the_copy_of_removed_bytes_is_optional_whichever_step_finds_the_disk_full() {
     let mut starts_without_copy = 0;

@@ -42,7 +42,7 @@ fn every_kind_of_snapshot_loads_with_the_log_after_it() {
             let name = recovered.snapshot.unwrap().path;
             assert!(name.to_str().unwrap().contains("snapshot.1e"), "{release} {variant}");
             assert_eq!(seen.loaded, Some(Zxid(LAST_OF_FIRST_RUN)));
-            // The transactions create a session, create a node and set data.
+            // Three transactions follow the snapshot: a `createSession`, a `create` and a `setData`.
             assert_eq!(seen.zxids(), [0x1f, 0x20, 0x21], "{release} {variant}");
             assert!(recovered.cuts.is_empty(), "{:?}", recovered.cuts);
             assert!(recovered.trustworthy);

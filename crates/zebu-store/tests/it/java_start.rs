@@ -1,5 +1,5 @@
-//! After a crash, a data directory may be opened by a Java server and later by zebu again, so both must recover the
-//! same state.
+//! Tests that zebu and Java ZooKeeper recover the same state from a data directory after a crash. An operator may
+//! switch from one to the other at any restart.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -98,8 +98,8 @@ fn disk_works() -> Vec<DiskWork> {
         DiskWork {
             name: "a history of several epochs",
             run: |store| append(store, OLD, &[(3, 1..=9), (6, 1..=9)]),
-            // After a crash, `currentEpoch` normally equals the last transaction's epoch. It may be higher, because the
-            // learner saves each epoch before it logs that epoch's transactions. But it must never reach the new
+            // After a crash, `currentEpoch` must equal the last transaction's epoch, unless the learner had just saved
+            // the next epoch and not yet logged anything in it. Even then, `currentEpoch` must be lower than the new
             // leader's epoch, 7.
             is_valid: |state| {
                 let epoch = state.last.epoch();
@@ -198,8 +198,8 @@ fn a_complete_snapshot_loads_under_every_name_that_java_reads() {
     }
 }
 
-/// An early version of zebu (format 1) received a snapshot from a leader, and was interrupted while deleting its older
-/// snapshots and logs. No server has used the directory since.
+/// An early version of zebu (on-disk format 1) saved a leader's snapshot, but was interrupted before it had deleted the
+/// older snapshots and logs. If no server has used the directory since, recovery must finish deleting them.
 #[test]
 fn an_installation_of_format_1_is_completed_if_no_server_continued_from_it() {
     for newer in [5 * EPOCH + 4, 2 * EPOCH + 30] {

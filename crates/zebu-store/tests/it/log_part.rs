@@ -16,8 +16,8 @@ fn bench() -> Bench {
     bench
 }
 
-/// Reads the transactions after `after`, up to `until`. Returns the starting point and the zxids read. The starting
-/// point is the last logged zxid at or before `after`.
+/// Reads the transactions in the zxid range `(after, until]`. Returns the last logged zxid before that range, and the
+/// zxids in the range.
 fn part(bench: &Bench, after: i64, until: i64, bytes_max: u64) -> Option<(i64, Vec<i64>)> {
     let part = bench.open().log_part(Zxid(after), Zxid(until), bytes_max).unwrap()?;
     let zxids = part.records.iter().map(|(zxid, _)| zxid.0).collect();
@@ -51,9 +51,9 @@ fn an_incomplete_part_is_not_returned() {
     assert_eq!(part(&bench, 5, 9, u64::MAX), None, "a gap");
 }
 
-/// The store must not return a range that crosses an epoch change in a log written by a Java server. Transactions may
-/// be missing there, because the server may have caught up from a leader's snapshot. The log does not show this,
-/// whether or not a new file begins, and the snapshot may have been purged.
+/// In a log written by a Java server, transactions may be missing at any epoch change, so the store must not return a
+/// range that crosses one. Such a gap arises when the server catches up from a leader's snapshot. It cannot be detected
+/// afterwards, because it leaves no trace in the log files and the snapshot may have been purged.
 #[test]
 fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     let one_file = Bench::new();
@@ -70,8 +70,8 @@ fn a_change_of_the_epoch_in_the_log_of_a_java_server_is_not_returned() {
     }
 }
 
-/// A server caught up from a leader's snapshot at the start of an epoch, so its log lacks the end of the previous
-/// epoch. Zebu then logged more transactions. The store must not return a range that spans this gap.
+/// A server catches up from a leader's snapshot at the start of an epoch, and then logs more transactions. Its log may
+/// now lack the end of the previous epoch, so the store must not return a range that spans both epochs.
 #[test]
 fn a_log_that_continues_after_the_tree_of_a_leader_is_not_joined_to_an_older_one() {
     for is_purged in [false, true] {

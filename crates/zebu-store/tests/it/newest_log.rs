@@ -74,8 +74,9 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     assert_eq!(recover(&open("/empty")).unwrap().1.last_zxid, Zxid(5));
 }
 
-/// `zebu.newest-log` must contain only the log file's name, because early versions of zebu ignore the file if it
-/// contains anything else. They would then report an interrupted write as damage.
+/// `zebu.newest-log` must contain nothing but the log file's name, so that a downgrade is safe. Early versions of zebu
+/// ignore this marker if it contains anything else, and without the marker they mistake an interrupted write for
+/// damage.
 #[test]
 fn the_note_about_flush_marks_is_only_the_name_of_the_log_file() {
     let disk = SimDisk::new(1);
@@ -86,8 +87,8 @@ fn the_note_about_flush_marks_is_only_the_name_of_the_log_file() {
     assert_eq!(note, b"log.20");
 }
 
-/// If a log file has no complete record, early versions of zebu delete it without updating `zebu.expected-log`.
-/// Recovery must therefore not require such a file.
+/// Recovery must not report a log file as missing if it never held a complete record. Early versions of zebu delete
+/// such files without updating the `zebu.expected-log` marker.
 #[test]
 fn a_log_file_without_a_flushed_transaction_is_not_required() {
     let disk = SimDisk::new(1);
@@ -124,9 +125,8 @@ fn a_full_snapshot_disk_does_not_stop_the_log() {
     assert!(survived >= 3, "the note is created, written and synced: {survived}");
 }
 
-/// A missing log file is not an error if a Java server has changed `acceptedEpoch` since zebu last ran. The change
-/// means that the Java server contacted a new leader. That leader may have ordered a log truncation, which can delete
-/// whole files.
+/// A missing log file is not an error if a Java server has changed `acceptedEpoch` since zebu last ran. The leader of
+/// the new epoch may have told the Java server to truncate its log, which can delete whole files.
 #[test]
 fn a_log_file_removed_by_a_java_server_is_not_required_in_later_epochs() {
     let disk = without_log();
@@ -137,8 +137,8 @@ fn a_log_file_removed_by_a_java_server_is_not_required_in_later_epochs() {
     recover(&store).unwrap();
 }
 
-/// A zebu server accepted a leader's epoch and stopped. A Java server then started in the same directory, followed the
-/// same leader, and removed the log file.
+/// Zebu accepts a new leader's epoch and stops. A Java server then runs in the same directory, and deletes the log file
+/// when that leader tells it to truncate. Recovery must not report the file as missing.
 #[test]
 fn a_log_file_removed_in_an_epoch_accepted_before_is_not_required() {
     let disk = SimDisk::new(1);

@@ -134,8 +134,8 @@ fn check(store: &zebu_store::Store, model: &LogModel) {
     assert_eq!(seen.zxids(), wanted.iter().map(|(zxid, _)| zxid.0).collect::<Vec<_>>());
     assert!(seen.txns == wanted);
     assert_eq!(recovered.last_zxid.0, model.last());
-    // This test injects no disk faults, so recovery must not find an incomplete record. It may only remove files that
-    // contain no flushed record.
+    // This test injects no disk faults, so recovery must not find an incomplete record. The only repair allowed is
+    // deleting a log file to which no record was flushed.
     assert!(
         recovered.cuts.iter().all(|cut| cut.problem.is_none()),
         "{:?}",

@@ -39,8 +39,8 @@ fn epochs_written_by_zebu_and_by_java_are_read() {
     assert!(matches!(error, StoreError::NotANumber { .. }), "{error}");
 }
 
-/// With `db.autocreate=false`, a Java server with no data writes -1 to both epoch files. It may then be interrupted
-/// while receiving its first tree from a leader.
+/// With `db.autocreate=false`, a Java server with no data writes -1 to both epoch files. Zebu must be able to start in
+/// that directory, even if the Java server was interrupted while receiving its first snapshot from a leader.
 #[test]
 fn java_member_that_never_had_data_is_accepted() {
     let bench = Bench::without_snapshot();
@@ -75,8 +75,8 @@ fn contradicting_epochs_are_refused() {
     );
 }
 
-/// A Java server crashed while receiving transactions from the leader of epoch 7, before it had updated `currentEpoch`.
-/// The last transaction on disk is from epoch 5. At the next startup, the current epoch must be 5, not 7.
+/// A Java server crashes while catching up with the leader of epoch 7. It has logged transactions up to epoch 5, but
+/// `currentEpoch` still says 2. At startup, zebu must raise the current epoch to 5 to match the log, and not to 7.
 #[test]
 fn the_current_epoch_follows_later_data() {
     for announced in [None, Some(b"7")] {
@@ -235,8 +235,9 @@ fn truncation_without_an_earlier_snapshot_changes_nothing() {
     assert_eq!(names_of(&store), before);
 }
 
-/// Regression test: a server installed a leader's tree, and a power failure left the older log in place. A later
-/// truncation removed the snapshot, and with it transactions that the server had acknowledged.
+/// Regression test. A power failure interrupted the installation of a leader's snapshot, leaving both that snapshot and
+/// the older log on disk. A later truncation deleted the snapshot, which held the only copy of some acknowledged
+/// transactions.
 #[test]
 fn truncation_keeps_transactions_that_only_a_later_snapshot_has() {
     for has_new_log in [false, true] {
@@ -260,13 +261,13 @@ fn names_of(store: &zebu_store::Store) -> (usize, usize) {
     (store.logs().unwrap().len(), store.snapshots().unwrap().len())
 }
 
-/// Simulates a power failure at each disk operation while the data is being replaced with a leader's tree. Recovery
-/// must find either the old history or the leader's tree. The old history is allowed to lose transactions that are
-/// newer than that tree.
+/// Installs a leader's snapshot repeatedly, cutting the power at a different disk operation each time. Recovery must
+/// find either the new snapshot or the old data. If it finds the old data, transactions after the snapshot's zxid may
+/// already have been removed.
 #[test]
 fn installing_a_leaders_state_is_atomic() {
-    // The local log ends at zxid 40. Try one tree that is older than that and one that is newer. A leader's tree can be
-    // older if the leader never received this server's most recent transactions.
+    // The local log ends at zxid 40, so try one snapshot before that zxid and one after it. A leader's snapshot can be
+    // older than the local log if the leader never received this server's latest transactions.
     for zxid in [12, 2 * EPOCH + 3] {
         let mut has_ended = false;
         for fail_in in 0.. {

@@ -110,14 +110,14 @@ enum Change<'a> {
     Ended(i64),
     /// The folder itself was deleted.
     Removed(usize),
-    /// A request to delete the parent node was refused because the node had children.
+    /// Deleting the parent node failed because it still had children.
     Kept(usize),
     Listed(usize),
 }
 
 impl Change<'_> {
-    /// Returns a sort key for events that have the same zxid. The deletion of the parent node comes first, followed by
-    /// changes to its children. Requests that change nothing come last: child listings and refused deletes.
+    /// Returns a sort key for events that have the same zxid. The deletion of the parent node comes first, then changes
+    /// to its children, and finally requests that change nothing (child listings and failed deletes).
     fn rank(&self) -> u8 {
         match self {
             Self::Removed(_) => 0,
@@ -135,9 +135,11 @@ struct Folder<'a> {
     open_creates: i64,
 }
 
-/// Compares each child list that a client read with the children known to exist at the time of the read. An extra or
-/// missing child is not necessarily a violation, because an unanswered request may have created or deleted it. Such
-/// mismatches are therefore added to the child's history in `lives`, which is checked later.
+/// Compares each child list that a client read with the children known to exist at that time.
+///
+/// An extra or missing child is not reported here, because a request that got no reply may have created or deleted it.
+/// Instead, the observation is added to `lives`, the per-node event lists, where a later check looks for such a
+/// request.
 pub(super) fn check(history: &mut History<'_>, paths: &Paths, lives: &mut Lives) {
     let records = history.records;
     let mut folders: BTreeMap<&str, Folder<'_>> = BTreeMap::new();
@@ -288,8 +290,8 @@ impl Walk<'_, '_> {
                 describe(record)
             ));
         }
-        // The `cversion` that clients see counts both child creations and child deletions. `cversion` plus the current
-        // number of children is therefore twice the number of creations.
+        // Derive the number of children ever created. `cversion` is creations plus deletions, and `num_children` is
+        // creations minus deletions, so their sum is twice the number of creations.
         let doubled = i64::from(stat.cversion) + i64::from(stat.num_children);
         if doubled % 2 != 0 {
             self.found
@@ -305,8 +307,8 @@ impl Walk<'_, '_> {
         self.there = listed;
     }
 
-    /// Checks a reply which implies that `created` children have been created in total. This number must equal the
-    /// number of known creations, or exceed it by no more than the number of unanswered create requests.
+    /// Checks `created`, the total number of children ever created according to a reply. The total must include every
+    /// known creation. It may be higher, but by at most one for each create request that got no reply.
     fn count(&mut self, created: i64, by: &str) {
         let more = created - self.created;
         if !(0..=self.open_creates).contains(&more) {

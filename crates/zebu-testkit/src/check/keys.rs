@@ -110,7 +110,7 @@ enum What {
     Read { value: String, stat: Stat },
     /// The node did not exist.
     Absent,
-    /// A request was refused because of a version mismatch: the node existed, but its version was not `version`.
+    /// A request failed with a version mismatch, so the node existed but did not have this version.
     Not { version: i32 },
 }
 
@@ -394,8 +394,8 @@ struct Life<'a, 'b> {
     died: i64,
 }
 
-/// The state of an existing node. `None` marks an unknown value. Values are unknown after a write that got no reply and
-/// whose data was never read.
+/// The expected state of an existing node. A field is `None` if its value is unknown, which happens when a write got no
+/// reply and no client read the result.
 #[derive(Clone, Debug)]
 struct State {
     czxid: Option<i64>,
@@ -521,8 +521,8 @@ impl Life<'_, '_> {
     fn read(&mut self, event: &Event, value: &str, stat: &Stat) {
         self.be_of(event, stat.czxid, stat.version);
         let Some(state) = self.state.clone() else { return };
-        // The read must match the replayed state exactly, even if its data comes from a write that got no reply. Every
-        // write stores unique data, so `resolve` has already identified such a write and added it to the replay.
+        // Require an exact match, with no allowance for unanswered writes. If this read returned the data of such a
+        // write, `resolve` has already recognized the write by its unique data, and the expected state includes it.
         let fits = state.version == stat.version
             && state.mzxid.is_none_or(|mzxid| mzxid == stat.mzxid)
             && state.value.as_deref().is_none_or(|written| written == value);
@@ -559,8 +559,8 @@ impl Life<'_, '_> {
     fn be_of(&mut self, event: &Event, czxid: i64, version: i32) {
         let other = self.state.as_ref().is_some_and(|state| match state.czxid {
             Some(known) => known != czxid,
-            // The czxid of the node being tracked is unknown. Conclude that the node was deleted and recreated if the
-            // reply shows a lower version, or a creation later than the tracked node's last change.
+            // Even without a known czxid to compare with, the node must have been deleted and recreated if its
+            // version has decreased, or if the reported czxid is later than the node's last known modification.
             None => version < state.version || state.mzxid.is_some_and(|mzxid| mzxid < czxid),
         });
         if other {
@@ -578,7 +578,7 @@ impl Life<'_, '_> {
         }
     }
 
-    /// Checks that the node could exist: either it is known to exist, or an unanswered create may have created it.
+    /// Checks that the node could exist: either it is known to exist, or an unanswered request may have created it.
     fn appear(&mut self, event: &Event, complaint: &str) {
         if self.state.is_some() {
             return;
@@ -589,8 +589,8 @@ impl Life<'_, '_> {
         self.state = Some(State::unseen());
     }
 
-    /// Checks that the node could be absent. If the node was known to exist, something must have removed it: an
-    /// unanswered delete, the end of its session, or automatic deletion by the server.
+    /// Checks a reply that shows the node as missing. If the node was known to exist, something must have removed it: a
+    /// delete request that got no reply, the end of the owning session, or automatic deletion by the server.
     fn vanish(&mut self, event: &Event, complaint: &str) {
         let touched_ns = self.state.take().map_or(0, |state| state.touched_ns);
         let returned_ns = self.history.records[event.record].returned_ns;
@@ -631,9 +631,9 @@ impl Life<'_, '_> {
         self.advance_to(event, version);
     }
 
-    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. If there is
-    /// an unanswered delete and an unanswered create, marks both as used and returns `true`. `below` is an exclusive
-    /// upper bound on the recreated node's version, so the result is `false` unless `below` is positive.
+    /// Tries to explain a drop in the node's version by assuming that the node was deleted and recreated. This takes
+    /// one unanswered delete and one unanswered create, which are then marked as used. Returns `false` if either is
+    /// unavailable. `below` is an exclusive upper bound on the new version, so the attempt fails unless it is positive.
     fn be_made_again(&mut self, event: &Event, below: i32) -> bool {
         let explained = below > 0
             && self.find(event, Kind::Delete, &ANY).is_some()
@@ -646,9 +646,9 @@ impl Life<'_, '_> {
         explained
     }
 
-    /// Advances the replayed node to `version`, unless `version` is −1. Each step uses up one `setData` request that
-    /// got no reply. For example, going from version 3 to 5 uses up two. Reports a violation if there are not enough
-    /// such requests, or if the node is already past `version`.
+    /// Raises the node's expected version to `version`, or does nothing if `version` is −1. Each increment must be
+    /// explained by a different `setData` request that got no reply, so going from 3 to 5 takes two. Reports a
+    /// violation if there are too few such requests, or if the expected version is already higher.
     fn advance_to(&mut self, event: &Event, version: i32) {
         let Some((now, answered)) = self.state.as_ref().map(|state| (state.version, state.answered)) else {
             return;
@@ -691,10 +691,10 @@ impl Life<'_, '_> {
         found.is_some()
     }
 
-    /// Finds an unanswered write of type `kind` that may have caused `event`. The write must have been sent before the
-    /// reply for `event` arrived. A conditional write qualifies only if its required version is in `versions`. If
-    /// several writes qualify, conditional ones are preferred, and then the newest. This leaves the older writes
-    /// available to explain older events.
+    /// Finds an unanswered write of type `kind` that may have caused `event`. To qualify, a write must have been sent
+    /// before the reply that revealed `event` arrived, and its expected version, if any, must be in `versions`. Prefers
+    /// writes that have an expected version, and then the newest write, because unconditional and older writes are more
+    /// useful for explaining other events.
     fn find(&self, event: &Event, kind: Kind, versions: &RangeInclusive<i32>) -> Option<usize> {
         let records = self.history.records;
         let deadline = records[event.record].returned_ns;

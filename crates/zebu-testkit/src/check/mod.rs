@@ -99,7 +99,7 @@ pub struct Report {
     pub syncs: u64,
     /// Number of requests.
     pub requests: u64,
-    /// Number of writes that were executed and answered.
+    /// Number of writes that got a successful reply.
     pub writes: u64,
     /// Number of requests whose outcome is unknown.
     pub unknown: u64,
@@ -119,8 +119,8 @@ struct History<'a> {
     /// Zxids of writes that got no reply but are known to have been executed, keyed by the write's index in the
     /// history.
     resolved: BTreeMap<usize, i64>,
-    /// The Stats produced by writes that got no reply, taken from later reads that returned the written data. Keyed by
-    /// the write's index in the history and its position within a multi.
+    /// For each write that got no reply, the node's resulting Stat, if a later read revealed it. Keyed by the write's
+    /// index in the history and its position within a multi.
     resolved_stats: BTreeMap<(usize, usize), Stat>,
     /// Zxid at which each session was closed, keyed by session id.
     closed: BTreeMap<i64, i64>,

@@ -21,7 +21,7 @@ pub(super) struct Answered {
 }
 
 impl Answered {
-    /// Collects the zxids from the replies in all records for which `chosen` returns true.
+    /// Collects the zxid and arrival time of each reply, for the records that match the predicate `chosen`.
     pub(super) fn new(records: &[Record], chosen: impl Fn(&Record) -> bool) -> Self {
         let mut steps: Vec<(u64, i64)> = records
             .iter()
@@ -101,8 +101,8 @@ fn stats_agree(history: &mut History<'_>) {
     }
 }
 
-/// Checks that each write's zxid is higher than every zxid that clients had received before the write was sent. If the
-/// write was refused, the zxid in its reply must be at least as high as those zxids.
+/// Checks that each write's zxid is higher than every zxid that clients had received before the write was sent. For a
+/// failed write, an equal zxid is allowed too.
 fn real_time(history: &mut History<'_>) {
     let records = history.records;
     let answered = Answered::new(records, |_| true);

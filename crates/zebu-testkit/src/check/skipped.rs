@@ -1,9 +1,9 @@
-//! Checks that a server does not skip a request and execute a later one when a connection breaks. A server must execute
-//! a session's requests in order.
+//! Checks that a server executes a session's requests in order even when the connection breaks: it must not skip one
+//! request and then execute a later one.
 //!
-//! The checker can tell whether a request was executed only if no other request can undo its effect. It therefore looks
-//! only at nodes that are never deleted, and counts two kinds of writes: sets, which increment the node's version, and
-//! child creates, which increment its count of children ever created.
+//! A skipped write shows up as a counter that is too low. Each `setData` increments the node's version, and each create
+//! increments the parent's count of children ever created. Deleting a node would reset both counters, so only nodes
+//! that are never deleted are checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use super::{History, Property};
 use crate::client::{Mode, Stat};
 use crate::history::{Answer, Outcome, Record, Request};
 
-/// Tracks the writes that increment one counter of a node. The counter is either the node's data version or the number
-/// of children ever created under the node.
+/// Tracks the writes that increment one of a node's two counters: its data version, or the total number of children
+/// ever created under it.
 #[derive(Default)]
 struct Count {
     /// Zxids of the writes that were executed.
@@ -24,8 +24,8 @@ struct Count {
 }
 
 impl Count {
-    /// Counts the writes that are known to have been executed at or before `zxid`. At that point, the node's counter
-    /// must be at least this high.
+    /// Returns the lowest value that the node's counter can have at `zxid`: the number of writes known to have been
+    /// executed by then.
     fn until(&self, zxid: i64) -> i64 {
         let is_past = |other: &&i64| **other <= zxid;
         let count = self.done.iter().filter(is_past).count() + self.due.iter().filter(is_past).count();
@@ -33,16 +33,18 @@ impl Count {
     }
 }
 
-/// Checks that the servers did not skip any write. A node's data version must be at least the number of executed
-/// `setData` requests. Likewise, its count of created children must be at least the number of executed creates. A write
-/// that got no reply counts as executed if a later write on the same connection was executed.
+/// Checks that the servers did not skip any write, by comparing each node's counters with the number of executed
+/// writes.
+///
+/// Every `setData` must have incremented the node's version, and every create must have incremented the parent's count
+/// of created children. This includes a write that got no reply, if a later write on the same connection was executed.
 pub(super) fn check(history: &mut History<'_>) {
     let records = history.records;
     let lasting = Lasting::new(history);
     let mut sets: BTreeMap<&str, Count> = BTreeMap::new();
     let mut creates: BTreeMap<&str, Count> = BTreeMap::new();
-    // For each connection, the zxid of the next executed write after the current record. The loop walks backwards
-    // through the history, so it has already seen that write.
+    // Walk the history backwards. For each connection, `next` holds the zxid of the first executed write that was sent
+    // after the current request.
     let mut next: BTreeMap<(u32, u32), i64> = BTreeMap::new();
     for (index, record) in records.iter().enumerate().rev() {
         let connection = (record.client, record.connection);
@@ -153,8 +155,8 @@ impl<'a> Lasting<'a> {
         Self { nodes, contested }
     }
 
-    /// Returns whether a server must accept this write, assuming that its target exists (for a create, the parent
-    /// node).
+    /// Returns whether this write is certain to succeed, assuming that the node to update, or the parent of the node to
+    /// create, exists.
     fn accepts(&self, request: &Request) -> bool {
         match request {
             Request::Set { version, .. } => *version == -1,

@@ -24,7 +24,8 @@ pub(super) fn check(records: &[Record]) -> (u64, Vec<String>) {
             Request::Sync => {
                 synced.insert(connection, written.before(record.sent_ns));
             }
-            // Check only the first read after a `sync`. Later reads cannot show an older state.
+            // Check only the first read after a `sync`. A separate check ensures that a session's later reads never
+            // return an older state.
             Request::Get(_) | Request::Children(_) => {
                 let Some(bound) = synced.remove(&connection) else {
                     continue;

@@ -67,8 +67,8 @@ pub(super) fn check(history: &mut History<'_>) -> u64 {
         let Some((watch, changed)) = shown(record) else {
             continue;
         };
-        // Ignore nodes that the servers create themselves. Each server tracks changes to them only since its own
-        // startup, so their zxids are not comparable across servers.
+        // Skip this check for nodes that the servers create themselves. The zxids of such nodes can differ between
+        // servers, because each server counts only the changes since it started.
         if let Some(since) = reported.remove(&watch)
             && changed <= since
             && !is_of_servers(watch.1)

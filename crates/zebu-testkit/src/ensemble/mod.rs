@@ -44,8 +44,9 @@ pub struct Setup {
     pub lines_of: BTreeMap<usize, Vec<String>>,
     /// Indexes of the observers.
     pub observers: BTreeSet<usize>,
-    /// Enables dynamic reconfiguration, starting with this many members. Each server's `zoo.cfg` then lists only those
-    /// initial members and the server itself. With `None`, membership is fixed and every `zoo.cfg` lists all servers.
+    /// If set, enables dynamic reconfiguration and gives the initial number of members. Each server's `zoo.cfg` then
+    /// lists only the initial members and the server itself. If `None`, membership is fixed and every `zoo.cfg` lists
+    /// all servers.
     pub founders: Option<usize>,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
     pub java: JavaOptions,
@@ -171,16 +172,17 @@ impl Ensemble {
         self.members.iter_mut().try_for_each(Member::start)
     }
 
-    /// Starts the members in an order that makes the member at index `leader` win the election, and waits until they
-    /// all serve clients. `leader` must be the voter with the highest server id. The members must all have the same
-    /// data or no data.
+    /// Starts all members so that the one at index `leader` wins the election, and waits until they all serve clients.
+    ///
+    /// That member must be the voter with the highest server id, and the members must all have the same data or no
+    /// data. The `within` timeout applies twice: first to the election, and then to the startup of the remaining
+    /// members.
     ///
     /// # Errors
-    /// If a different member becomes leader, or the members do not all serve clients in time. `within` is the time
-    /// limit for each of two steps: electing the leader, and starting the other members.
+    /// If a different member becomes leader, or the timeout expires.
     pub fn start_led_by(&mut self, leader: usize, within: Duration) -> Result<()> {
-        // At first, start only `leader` and just enough other members to form a quorum. No other member can then be
-        // elected, even if `leader` is a Java server that is slow to start.
+        // At first, start only `leader` and just enough other members to form a quorum. The others then cannot hold an
+        // election without it, even if it is a Java server that is slow to start.
         for member in (0..leader.div_ceil(2)).chain([leader]) {
             self.member(member).start()?;
         }

@@ -143,9 +143,9 @@ impl Network {
             let file = format!("/proc/sys/net/ipv4/{file}");
             fs::write(&file, value).with_context(|| format!("cannot write {file}"))?;
         }
-        // Move the `lookup local` routing rule after the rules that drop packets. The clients run in this namespace, so
-        // packets to them are local. In its default first position, the rule would deliver those packets before they
-        // could be dropped.
+        // Move the kernel's `lookup local` routing rule behind the rules that drop packets. By default it comes first,
+        // and it matches all packets sent to the clients, which run in this namespace. Replies to clients could then
+        // never be dropped.
         batch(
             None,
             "link set lo up\nrule add pref 200 lookup local\nrule del pref 0 lookup local\n",

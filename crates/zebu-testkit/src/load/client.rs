@@ -26,13 +26,13 @@ pub const CONFIG: &str = "/zookeeper/config";
 pub struct Habits {
     /// Requested session timeout in milliseconds.
     pub session_ms: i32,
-    /// Minimum time for which the server must keep a session alive, in milliseconds. It is measured from the send time
-    /// of the last request that got a reply. Use 0 to accept an expiry at any time, for example if a fault may cut the
-    /// client off for a whole session timeout.
+    /// How long a session must stay alive after the client sends a request that gets a reply, in milliseconds. An
+    /// earlier expiry is a violation. Use 0 to disable this check, for example if a fault may cut the client off for a
+    /// whole session timeout.
     pub lives_ms: u64,
     /// How long the client waits for a reply before giving up on the server.
     pub patience: Duration,
-    /// Whether getting no reply within `patience` counts as a violation.
+    /// Whether a request that times out counts as a violation. The `patience` field sets the timeout.
     pub must_answer: bool,
     /// Maximum pause between the client's steps.
     pub think: Duration,
@@ -51,8 +51,8 @@ pub struct Habits {
 }
 
 impl Habits {
-    /// Returns settings for a client that has a short session timeout, often moves between servers, and often ends its
-    /// session. During a fault, some of these sessions expire and others survive.
+    /// Settings for a client that has a short session timeout, often moves between servers, and often ends its session.
+    /// The timeout is short enough that a fault makes some sessions expire, but not all.
     pub const RESTLESS: Self = Self {
         session_ms: 4000,
         lives_ms: 0,
@@ -165,7 +165,8 @@ struct Held {
     zxid_seen: i64,
     /// Send time of the last answered request.
     heard: Instant,
-    /// Whether the session has created an ephemeral node. Until then, the session may be known to only one server.
+    /// Whether the session is known to be global, because it has created an ephemeral node. Until then, it may be a
+    /// local session, which exists on only one server.
     is_global: bool,
     /// Whether the client has sent a request to close the session but received no reply.
     is_closing: bool,
@@ -404,8 +405,8 @@ impl Client {
                         Outcome::Unknown
                     });
             }
-            // Drop the connection if the outcome is unknown or the server rejected the request. Either no more replies
-            // will arrive, or they can no longer be matched to requests.
+            // Drop the connection if the outcome is unknown or the server rejected the request. After that, further
+            // replies may never arrive, or may be impossible to match to their requests.
             broken |= matches!(outcome, Outcome::Unknown | Outcome::Rejected { .. });
             if let Some(zxid) = outcome.zxid() {
                 held.zxid_seen = held.zxid_seen.max(zxid);
@@ -418,8 +419,8 @@ impl Client {
             }
             held.is_closing |= *request == Request::Close;
             outcomes.push(outcome.clone());
-            // Do not record the close if the session may still be local (known to only one server). Closing a local
-            // session creates no transaction.
+            // Leave a close request out of the history if the session may still be local (known to only one server).
+            // The checker expects a close to create a transaction, but closing a local session does not.
             if *request == Request::Close && !held.is_global {
                 continue;
             }

@@ -30,8 +30,8 @@ pub const PROPERTIES: [(&str, &str); 2] = [
 
 /// Top-level nodes under which clients create their nodes. [`LOCKED`] is also listed, although it never has children.
 const FOLDERS: [&str; 7] = [LOCKED, "/r", "/d", "/q", EPHEMERALS, LOCK, OWN];
-/// Base id for the extra clients that read a server's entire tree. It keeps their ids apart from those of the regular
-/// clients, which start at 1.
+/// Offset added to the ids of the extra clients that read a server's entire tree. It prevents collisions with the
+/// regular clients' ids, which start at 1.
 const READERS: u32 = 1000;
 /// Maximum number of requests in flight per reader.
 const AT_ONCE: usize = 60;
@@ -69,7 +69,7 @@ pub struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Waits until the servers have answered another `requests` requests.
+    /// Waits until the clients have received the given number of additional replies.
     ///
     /// # Errors
     /// If the wait lasts longer than any election should take, or if a client fails.
@@ -103,7 +103,7 @@ impl Progress<'_> {
         Ok(())
     }
 
-    /// Returns the time since the test run started, in nanoseconds, as used in the records.
+    /// Returns the time since the test run started, in nanoseconds. Recorded requests are timed with the same clock.
     pub fn now_ns(&self) -> u64 {
         self.shared.now_ns()
     }
@@ -268,7 +268,7 @@ impl Load {
         violations
     }
 
-    /// Reads one server's entire tree. The reads are added to the records.
+    /// Reads one server's entire tree, and records the reads in the history so that they are checked too.
     ///
     /// # Errors
     /// If the server does not reply.
@@ -418,7 +418,7 @@ fn read_all(reader: &mut Client) -> Result<()> {
     Ok(())
 }
 
-/// Sends reads and returns their outcomes. Fails if any read is not answered.
+/// Sends read requests and returns their outcomes. Fails if any of them gets no reply.
 fn ask(reader: &mut Client, requests: &[Request]) -> Result<Vec<Outcome>> {
     let mut outcomes = Vec::new();
     for requests in requests.chunks(AT_ONCE) {

@@ -28,9 +28,9 @@ pub const OWN: &str = "/o";
 
 /// Users that appear in ACLs.
 ///
-/// Each user's ACL is set permanently on one of the [`REGISTERS`] nodes before the test run, so that no new ACL appears
-/// during the run. This avoids a bug in Java ZooKeeper, which writes a snapshot's ACL table before its nodes. An ACL
-/// created in between is missing from the table, which can make the snapshot impossible to load.
+/// Before the test run, each user's ACL is set on one of the [`REGISTERS`] nodes and left there, so that the servers'
+/// ACL table never grows during the run. This works around a bug in Java ZooKeeper: if a new ACL appears while a
+/// snapshot is being written, a node may refer to an ACL that the snapshot lacks, and the snapshot may fail to load.
 pub(crate) const USERS: [&str; 4] = ["ann:x", "bob:x", "eve:x", "tom:x"];
 
 /// Maximum number of ephemeral nodes per client.
@@ -43,8 +43,8 @@ const LOCK_LOOKS: u32 = 12;
 const BRIEF_MS: i64 = 500;
 const LONG_MS: i64 = 3_600_000;
 
-/// Name suffixes of the nodes under [`OWN`] that servers delete automatically: when the session ends, when the TTL
-/// expires, or when the last child is deleted.
+/// Name suffixes for ephemeral nodes, nodes with a short TTL, and containers. These are the nodes under [`OWN`] that
+/// the servers delete automatically.
 pub(crate) const FLEETING: [&str; 3] = [".ephemeral", ".brief", ".container"];
 
 /// Kinds of nodes below [`OWN`], each with its name suffix.
@@ -67,7 +67,7 @@ pub struct Worker {
     pub client: Client,
     /// Last known data version of each node.
     versions: BTreeMap<String, i32>,
-    /// Id of the current session. When it changes, the per-session fields `ephemerals` and `litters` are reset.
+    /// Id of the current session. The next two fields describe this session, and are reset when a new one starts.
     session: Option<i64>,
     ephemerals: Vec<String>,
     /// Whether the session may still have a node in the lock queue.
@@ -109,8 +109,8 @@ impl Worker {
         }
     }
 
-    /// Creates an ephemeral node at the start of each session. Doing so makes the session known to all servers, and the
-    /// node later shows whether the session still exists.
+    /// Creates an ephemeral node at the start of each session. This upgrades a local session to a global one, and lets
+    /// later reads of the node show whether the session is still alive.
     fn begin_session(&mut self) {
         self.session = self.client.session();
         self.ephemerals.clear();
@@ -186,7 +186,7 @@ impl Worker {
         }
     }
 
-    /// Returns a request that creates a node below `parent`. The name is unique and ends with `ending`.
+    /// Returns a request that creates a child of `parent`. The child gets a unique name with the suffix `ending`.
     fn create(&mut self, parent: &str, mode: Mode, ending: &str) -> Request {
         let path = format!("{parent}/{}{ending}", self.client.name());
         let value = self.client.value();
@@ -256,8 +256,8 @@ impl Worker {
         create
     }
 
-    /// Returns a random request for a node below [`OWN`], or for one of that node's children. The request is not always
-    /// valid. For example, it may carry an outdated version, in which case the server must refuse it.
+    /// Returns a random request for a node below [`OWN`], or for one of that node's children. Some of these requests
+    /// are expected to fail, for example because they specify an outdated version.
     fn own(&mut self) -> Request {
         if self.own.len() >= OWN_MAX
             && let Some(path) = self.own.pop()

@@ -253,7 +253,7 @@ impl World {
         self.random.once_in(if self.storm > 0 { 2 } else { self.lost })
     }
 
-    /// Executes a write. Every write gets a new zxid, even if it is refused.
+    /// Executes a write. Every write gets a new zxid, even if it fails.
     fn write(&mut self, request: &Request, session: i64) -> (i64, Result<Answer, i32>) {
         let mut state = self.states[self.states.len() - 1].clone();
         state.zxid += 1;
@@ -360,7 +360,8 @@ impl Client {
         }
     }
 
-    /// Returns a random write to a node under `/o`, or to one of that node's children. The server may refuse the write.
+    /// Returns a random write to a node under `/o`, or to one of that node's children. The write is not guaranteed to
+    /// succeed.
     fn own(value: &str, random: &mut Random) -> Request {
         let folder = format!("/o/{}", random.below(4));
         let child = format!("{folder}/{value}");
@@ -402,7 +403,7 @@ impl Client {
     }
 
     fn finish(&mut self, world: &mut World, sent_ns: u64, request: &Request, lost: bool) -> Outcome {
-        // With `lost` set, the client gets no reply. Choose at random whether the server executed the request anyway.
+        // If `lost` is true, the client gets no reply, and the server executes the request only half of the time.
         let mut outcome = Outcome::Unknown;
         if !lost || world.random.once_in(2) {
             outcome = self.carry_out(world, request);
@@ -465,8 +466,8 @@ impl Client {
         if *outcome == Outcome::Unknown || *request == Request::Close {
             self.connection += 1;
             self.plan.clear();
-            // The session may move only to a server that has applied every transaction the session has seen. The most
-            // up-to-date server always meets this condition.
+            // Reconnect to the most up-to-date server. A client must not move to a server that is behind the last zxid
+            // it has seen, and this choice rules that out.
             let furthest = (0..SERVERS).max_by_key(|server| world.applied[*server]);
             self.server = furthest.unwrap_or(0);
             let expires = *request != Request::Close && world.random.once_in(2);
