@@ -74,10 +74,10 @@ impl CheckConfig {
     }
 }
 
-/// The result of checking a configuration: its explanation, its errors, and any warnings about the files it refers to.
+/// The result of checking a configuration: the annotated settings, any errors, and any warnings about referenced files.
 struct Checked {
     explanation: Explanation,
-    /// Why the server would refuse the configuration.
+    /// Errors that would prevent a server from starting with this configuration.
     errors: Vec<String>,
     /// Warnings about key stores and other files.
     file_warnings: Vec<String>,
@@ -265,7 +265,7 @@ const fn name(level: Level) -> &'static str {
     }
 }
 
-/// Escapes control characters, so that text from a file cannot control the terminal.
+/// Escapes control characters, so that text from a file cannot inject terminal escape sequences.
 fn one_line(text: &str) -> String {
     let escape = |c: char| match c.is_control() {
         true => c.escape_default().to_string(),

@@ -143,16 +143,16 @@ impl Health {
         Err(Failure::of_server(reason))
     }
 
-    /// Queries one port. The inner result says whether the server is healthy. The outer result is an error if there is
-    /// no response, or the response is inconclusive.
+    /// Runs the health check on one port. Returns `Ok(Ok(_))` if the server is healthy, `Ok(Err(_))` if it is
+    /// unhealthy, and `Err(_)` if the response is missing or inconclusive.
     fn ask(&self, ask: &Ask, server: &Server) -> Result<Result<String, String>, String> {
         let (path, _) = self.question.page();
         let send = |request: &str| {
             let answered = ask.send(server, request);
             answered.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
         };
-        // Try HTTP first. If this is ZooKeeper's client port, the server closes the connection; in that case, send a
-        // four-letter command instead.
+        // The port may be an admin port or a client port. Try HTTP first, and fall back to a four-letter command. A
+        // client port simply closes the connection when it receives an HTTP request.
         if let Ok(response) = send(&format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n"))
             && let Some(answer) = self.question.by_page(&response)
         {

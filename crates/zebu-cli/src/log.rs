@@ -25,8 +25,8 @@ const BUFFERED_BYTES_MAX: usize = 1 << 20;
 /// Maximum time to wait for the last lines to be written before the process exits.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Filter directives for output that an operator explicitly asked for: the `kill -3` report and the audit log. This
-/// output is logged regardless of the log level.
+/// Log filter directives that enable the `kill -3` report and the audit log at every log level. Neither should be
+/// filtered out, because both are produced only at an operator's request.
 const ALWAYS: [&str; 2] = ["zebu_server::report=info", "zebu_server::audit=info"];
 
 /// A handle to the process's log.
@@ -83,8 +83,8 @@ impl Log {
         self.queue.wait_until_written(Instant::now() + FINISH_TIMEOUT);
     }
 
-    /// Routes panic messages through the log buffer. The default hook writes directly to standard error, and if that
-    /// write blocks, the panicking thread cannot stop the server.
+    /// Installs a panic hook that writes to the log buffer. The default hook writes directly to standard error, which
+    /// could block the panicking thread and keep it from shutting down the server.
     fn log_panics(&self) {
         let log = self.clone();
         std::panic::set_hook(Box::new(move |panic| {
@@ -95,7 +95,7 @@ impl Log {
             if backtrace.status() == BacktraceStatus::Captured {
                 tracing::error!("{backtrace}");
             }
-            // Wait until the panic is written, because the process may end right after this hook.
+            // Flush the log, because the process may exit as soon as this hook returns.
             log.finish();
         }));
     }
@@ -140,9 +140,10 @@ impl Queue {
         self.has_lines.notify_one();
     }
 
-    /// Waits for log lines and moves them into `lines`, replacing its contents. Returns how many lines were dropped
-    /// since the previous call because the buffer was full. Each call also signals that the lines from the previous
-    /// call have been written.
+    /// Waits for new log lines, and replaces the contents of `lines` with them. Returns the number of lines dropped
+    /// since the last call because the buffer was full.
+    ///
+    /// Call this only after writing out the previous lines: it tells waiting threads that those lines are written.
     fn take(&self, lines: &mut Vec<u8>) -> u64 {
         let mut state = self.state.lock();
         state.is_writing = false;
@@ -213,9 +214,10 @@ impl<W: Write> Output<W> {
         }
     }
 
-    /// Writes `lines`, dropping and counting any line that cannot be written. Once writing works again, returns the
-    /// number of dropped lines so that the caller can log it. Returns `None` while writes are still failing, or if
-    /// there is no new loss to report.
+    /// Writes `lines`. Lines that cannot be written are dropped and counted.
+    ///
+    /// If lines were lost and the output is working again, returns their number so that the caller can log the loss.
+    /// Otherwise returns `None`.
     fn write(&mut self, lines: &[u8]) -> Option<u64> {
         for line in lines.split_inclusive(|byte| *byte == b'\n') {
             let begun = if self.is_cut { self.to.write_all(b"\n") } else { Ok(()) };

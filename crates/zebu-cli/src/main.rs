@@ -18,10 +18,11 @@ use std::process::ExitCode;
 
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 
-/// The memory allocator. mimalloc is fast and wastes little memory on a server's workload, which consists of many
-/// long-lived allocations from several threads. Its `no_thp` feature turns off transparent huge pages. When they were
-/// on, each thread occupied a whole huge page, so an idle server used 10 MB instead of 1 MB and was no faster under
-/// load.
+/// The global allocator. mimalloc is fast and memory-efficient when several threads make many long-lived allocations,
+/// as they do in a server.
+///
+/// Transparent huge pages are disabled with the `no_thp` feature, because each thread would occupy a whole huge page.
+/// In measurements, they raised idle memory use from 1 MB to 10 MB and gave no speedup under load.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -46,8 +47,8 @@ enum Command {
     Word(status::Word),
 }
 
-/// Parses the command line as `zebu serve`, without building the definitions of all the other commands. This shortens a
-/// server's startup. Returns `None` for other commands, help requests and errors, which need the full parser.
+/// A fast path for parsing `zebu serve`, which saves startup time by not building parsers for the other subcommands.
+/// Returns `None` if the full parser is needed: for other subcommands, help requests and invalid arguments.
 fn parse_serve() -> Option<serve::Serve> {
     let mut arguments = std::env::args_os().skip(1).peekable();
     if arguments.peek()? != "serve" {

@@ -1,10 +1,9 @@
 //! `zebu purge`: deletes old snapshots and logs. `zkCleanup.sh` calls this command.
 //!
-//! A server may be using the directories while this command runs. `zebu_store::Store::purge` also deletes old files,
-//! but runs inside the server, which holds the directory locks. This command takes no lock, so it is more cautious: it
-//! keeps every file written after the oldest retained snapshot. For example, a server may have just received a tree
-//! from a new leader, and that tree's snapshot can have a lower zxid than the older snapshots the server is about to
-//! remove.
+//! Unlike the server's built-in purge (`zebu_store::Store::purge`), this command does not hold the directory locks, so
+//! a server may be changing the files at the same time. To be safe, the command never deletes a file that was modified
+//! more recently than the oldest snapshot it keeps. Comparing zxids is not enough: a snapshot that has just arrived
+//! from a new leader can have a lower zxid than the obsolete snapshots that it replaces.
 //!
 //! Source: `org.apache.zookeeper.server.PurgeTxnLog`.
 
@@ -90,8 +89,8 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
         }
     }
     for path in &plan.old {
-        // Stop if a snapshot that should be kept has disappeared. That means the server is replacing its data, and it
-        // may need one of the files that were about to be deleted.
+        // If a snapshot that we planned to keep has disappeared, the server is replacing its data. Stop purging,
+        // because the server may now need a file that we planned to delete.
         if !plan.kept.iter().all(|kept| kept.exists()) {
             return Ok(());
         }
@@ -122,13 +121,13 @@ fn purge(log_dir: &Path, data_dir: &Path, count: usize, out: &mut dyn Write) -> 
 struct Plan {
     /// The snapshots to keep, newest first. Log files that are kept are not listed here.
     kept: Vec<PathBuf>,
-    /// The files to delete: snapshots first, then log files, each oldest first. This order leaves no gaps if the
-    /// command is interrupted.
+    /// The files to delete, in order: snapshots from oldest to newest, then logs from oldest to newest. This way, an
+    /// interrupted purge leaves no gaps in the remaining history.
     old: Vec<PathBuf>,
 }
 
 impl Plan {
-    /// Returns `None` if there is nothing to delete.
+    /// Decides which files to delete, keeping `count` snapshots. Returns `None` if there is nothing to delete.
     fn make(log_dir: &Path, data_dir: &Path, count: usize) -> Result<Option<Self>, PurgeError> {
         let mut snapshots = Vec::new();
         for path in files(data_dir)? {
@@ -146,8 +145,8 @@ impl Plan {
                 advice,
             ));
         }
-        // Start by assuming that all snapshots are intact. Verifying them is slow, and only necessary if there is
-        // something to delete.
+        // Verifying snapshots is slow, so first check whether there would be anything to delete if they were all
+        // intact.
         let newest: Vec<_> = snapshots.iter().take(count).collect();
         let plan = Self::keeping(&newest, count, &snapshots, &logs)?;
         if plan.old.is_empty() {
@@ -170,8 +169,8 @@ impl Plan {
         };
         let written = modified(&oldest.path)?;
         let old_snapshots = snapshots.iter().rev().filter(|snapshot| snapshot.zxid < oldest.zxid);
-        // Keep the last log file that starts at or before the oldest retained snapshot, because it may also contain
-        // transactions that are newer than that snapshot.
+        // Find the last log file that starts at or before the zxid of the oldest retained snapshot. That file may
+        // extend past the snapshot, so only the logs before it can be deleted.
         let needed = logs.iter().rposition(|log| log.first <= oldest.zxid).unwrap_or(0);
         let old_logs = logs.iter().take(needed).map(|log| &log.path);
         let mut old = Vec::new();
@@ -298,8 +297,8 @@ mod tests {
         assert_eq!(directory.purged(3).len(), 6);
     }
 
-    /// Purging must keep a recently written snapshot even if its file name has a low zxid. That snapshot may hold the
-    /// current tree, just received from a new leader. Obsolete snapshots with higher zxids may still be on disk.
+    /// A snapshot that has just arrived from a new leader can have a lower zxid than the obsolete snapshots still on
+    /// disk. Purging must therefore keep a recently written snapshot regardless of its zxid.
     #[test]
     fn recently_written_snapshot_is_kept_whatever_its_number() {
         let directory = Directory::new(&[1, 3, 5, 7, 9], &[]);

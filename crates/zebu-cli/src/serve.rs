@@ -234,7 +234,7 @@ fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // The lowest bit stands for signal 1, which is SIGHUP.
+    // SIGHUP is signal 1, so it is the lowest bit in the mask of ignored signals.
     ignored.is_some_and(|mask| mask & 1 != 0)
 }
 

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// Minimum average upload rate for a request body, in bytes per second. Without a minimum, a client could hold its
 /// connection forever by sending one byte at a time.
 ///
-/// The time limit for the whole body is the timeout for one chunk, plus the time that the bytes received so far would
-/// take at this rate.
+/// The time limit for the whole body starts out equal to the timeout for one chunk. It is extended by one second each
+/// time this many bytes arrive.
 const BYTES_PER_SECOND_MIN: u64 = 1024;
 
 /// A request body. It is read from the socket on demand, as the request handler consumes it.

@@ -1,11 +1,11 @@
 //! A small HTTP/1.1 server for monitoring and administration. It contains nothing specific to ZooKeeper.
 //!
-//! [`HttpThread`] serves all of a process's ports on one thread. A [`Service`] answers the requests on one port. Each
-//! port has [`Limits`] on connections and time, so slow requests, endless requests and request floods use bounded
-//! memory and do not delay the rest of the process.
+//! [`HttpThread`] serves all HTTP ports on one thread. Each port has a [`Service`] that handles its requests, and
+//! [`Limits`] that set its timeouts and maximum number of connections. These limits keep slow requests, endless
+//! requests and request floods from exhausting memory or delaying the rest of the process.
 //!
-//! A service must not block the thread. It runs long work in [`tokio::task::spawn_blocking`], and sends long answers in
-//! [`Content::Portions`].
+//! A service must not block the thread. Use [`tokio::task::spawn_blocking`] for long-running work, and
+//! [`Content::Portions`] to stream large responses.
 
 mod body;
 mod connection;
@@ -29,14 +29,16 @@ use std::pin::Pin;
 
 /// Answers the requests that arrive on a port.
 pub trait Service: Send + Sync + 'static {
-    /// Handles a request and produces its response. If the request has no body, the future is cancelled when the
-    /// connection breaks, or once [`Limits::half_closed_time`] has passed since the client closed its sending side. If
-    /// the request has a body, the future always runs to completion.
+    /// Handles a request and returns the response.
+    ///
+    /// For a request with a body, the future always runs to completion. For other requests, it is cancelled if the
+    /// connection breaks, or stays half-closed by the client for longer than [`Limits::half_closed_time`].
     fn answer(&self, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 
-    /// Returns whether the process has enough file descriptors left to keep a newly accepted connection. If not, the
-    /// HTTP server closes the connection that has been idle longest. If none has been idle long enough, it closes the
-    /// new connection instead. The default implementation always returns `true`.
+    /// Returns whether the process can spare a file descriptor for a newly accepted connection. Defaults to `true`.
+    ///
+    /// If this returns `false`, the HTTP server frees a descriptor by closing the connection that has been idle
+    /// longest. If no connection has been idle long enough, the server closes the new one instead.
     fn may_use(&self, _descriptor: RawFd) -> bool {
         true
     }

@@ -12,15 +12,16 @@ use tokio::time::{Sleep, sleep};
 /// unread bytes, the connection would be reset, and the client could lose the response.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// A wrapper that adds two safeguards to a client connection. First, a write times out if the client stops reading for
-/// too long. Second, shutting down the stream drains any remaining input. Unread input would cause a connection reset,
-/// and the client could lose the response.
+/// Wraps a client connection to add a write timeout and a graceful close.
+///
+/// Writes fail if the client stops reading for too long. On shutdown, remaining input is drained, because closing a
+/// socket with unread data resets the connection, and the client could lose the response.
 pub(crate) struct Paced<S> {
     stream: S,
     /// How long a write may stay blocked.
     stall_time: Duration,
-    /// The current deadline. While a write is blocked, this is the write timeout. Once the server has closed its side
-    /// of the connection, this is the time limit for the client to close the other side.
+    /// Timer for the current wait: either for a blocked write to complete or, during shutdown, for the client to close
+    /// its side of the connection.
     timer: Option<Pin<Box<Sleep>>>,
     /// Whether the server has closed its side.
     is_shut: bool,

@@ -75,8 +75,8 @@ pub struct Limits {
     pub request_time_min: Duration,
     /// Timeout for receiving the next chunk of a request body, and for the client to read the next chunk of a response.
     pub portion_time: Duration,
-    /// How long the server keeps working on an answer after the client half-closes the connection. The client may still
-    /// be waiting, or may be gone.
+    /// How long the server keeps processing a request after the client half-closes the connection. A limit is needed
+    /// because the server cannot tell whether such a client is still waiting or has gone away.
     pub half_closed_time: Duration,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct Port {
     pub(crate) service: Arc<dyn Service>,
 }
 
-/// Time at which a connection started waiting for a request. `None` while the server is answering one.
+/// Time at which a connection started waiting for its next request. `None` while a request is being handled.
 pub(crate) struct Waiting(Mutex<Option<Instant>>);
 
 impl Waiting {

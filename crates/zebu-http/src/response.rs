@@ -31,11 +31,11 @@ pub struct Response {
 pub enum Content {
     /// The whole content.
     Whole(Bytes),
-    /// Content chunks, each sent as soon as it arrives, and the total length if known.
+    /// Content that is streamed from a channel in chunks, and its total length if known.
     ///
-    /// The content ends when the channel's sender is dropped. If the sender reports an error, the connection is closed,
-    /// so the client can tell that the content is incomplete. If the length is unknown, the sender must report every
-    /// failure explicitly: simply dropping the sender would make truncated content look complete.
+    /// Dropping the channel's sender marks the end of the content. To abort, send an error instead: the server then
+    /// closes the connection, which tells the client that the content is incomplete. When the length is unknown, this
+    /// is the only way for the client to detect truncated content.
     Portions(mpsc::Receiver<io::Result<Bytes>>, Option<u64>),
 }
 
@@ -78,8 +78,8 @@ impl Response {
 /// Response content that is being sent.
 pub(crate) struct Outgoing {
     content: Content,
-    /// Keeps the connection from counting as idle until the content has been sent. The server may close idle
-    /// connections to make room for new ones.
+    /// Marks the connection as busy until the content has been sent, so that the server does not close it to make room
+    /// for a new connection.
     _answering: Answering,
 }
 
@@ -99,8 +99,8 @@ impl Body for Outgoing {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         match &mut self.content {
             Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            // Send the body in small chunks. A connection counts as idle as soon as its last chunk has been buffered.
-            // With one large chunk, it would look idle while most of the body was still unsent.
+            // Split the body into small chunks, because a connection counts as idle once its last chunk is buffered.
+            // With one large chunk, the connection could be closed as idle while most of the body was still unsent.
             Content::Whole(bytes) => {
                 let length = bytes.len().min(PORTION_BYTES);
                 Poll::Ready(Some(Ok(Frame::data(bytes.split_to(length)))))

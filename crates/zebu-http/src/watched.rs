@@ -1,8 +1,7 @@
-//! A stream that detects when the client closes its side of the connection while a request is being answered.
+//! A stream that detects when the client half-closes the connection while its request is being handled.
 //!
-//! A client may close its sending side as soon as it has sent its request, and then wait for the answer. TCP does not
-//! show whether the client is still waiting or has gone away, so the server keeps working on the answer for a limited
-//! time.
+//! Some clients close their sending side right after the request, and then wait for the response. Over TCP, such a
+//! client looks the same as one that has gone away, so the server keeps processing the request for a limited time.
 
 use std::io;
 use std::pin::Pin;
@@ -14,8 +13,7 @@ use bytes::{Buf as _, BytesMut};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Maximum number of bytes to read from the socket while a request is being handled. Such bytes belong to pipelined
-/// requests that follow it.
+/// Maximum number of bytes of pipelined requests to read ahead while the current request is being handled.
 const AHEAD_BYTES_MAX: usize = 16 << 10;
 
 /// A stream whose clones share one connection. Only the task that serves the connection uses the clones.
@@ -23,7 +21,7 @@ pub(crate) struct Watched<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
-    /// Bytes that were received while a request was being answered.
+    /// Bytes that were read ahead while an earlier request was being handled.
     ahead: BytesMut,
 }
 
@@ -39,8 +37,8 @@ impl<S: AsyncRead + Unpin> Watched<S> {
         Self(Arc::new(Mutex::new(Inner { stream, ahead })))
     }
 
-    /// Waits until the connection breaks, or until `patience` has elapsed since the client closed its side. Must not be
-    /// called while a request body is being received.
+    /// Waits until the client is presumed gone. Returns immediately when the connection breaks, or after the delay
+    /// `patience` when the client half-closes it. Must not be called while a request body is being received.
     pub(crate) async fn given_up(&self, patience: Duration) {
         let end = std::future::poll_fn(|cx| self.0.lock().poll_end(cx)).await;
         if end.is_ok() {
@@ -61,7 +59,7 @@ impl<S: AsyncRead + Unpin> Inner<S> {
             }
             self.ahead.extend_from_slice(buf.filled());
         }
-        // The client is still there: it is pipelining more requests while waiting for the first answer.
+        // The read-ahead buffer is full of pipelined requests. Stop reading, and assume that the client is still there.
         Poll::Pending
     }
 }

@@ -234,7 +234,7 @@ fn only_an_idle_connection_is_evicted_when_descriptors_run_out() {
     assert_eq!(server.exchange(""), "");
     set_short(false);
     let mut idle = server.send("");
-    // Complete a request on a second connection, to make sure that the server has accepted the idle one.
+    // Connections are accepted in order, so once this request completes, the server has also accepted `idle`.
     server.exchange(last_request("GET /"));
     set_short(true);
     assert!(server.exchange(last_request("GET /a")).ends_with("GET /a nobody"));

@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use zebu_proto::SessionId;
 use zebu_zab::LearnerId;
 
-/// Identifies who is waiting for the leader's answer: a client of this server, or a client of one of its observers.
+/// Identifies who is waiting for the leader's reply: a client of this server, or a client of one of its observers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AskedBy {
     /// A client of this server.
@@ -14,12 +14,13 @@ pub(crate) enum AskedBy {
     Observer(LearnerId),
 }
 
-/// Requests that the leader has not answered yet, from this server's clients and its observers' clients.
+/// Requests that are awaiting a reply from the leader. They were sent on behalf of clients that are connected to this
+/// server or to one of its observers.
 #[derive(Debug)]
 pub(crate) struct Asked {
-    /// Clients waiting for syncs, oldest first. The leader answers syncs in the order they were sent.
+    /// Clients with a pending `sync` request, oldest first. The leader replies in the same order.
     syncs: VecDeque<AskedBy>,
-    /// Reconnecting clients that are waiting for the leader to confirm that their sessions still exist. The answers for
+    /// Reconnecting clients that are waiting for the leader to confirm that their sessions still exist. Replies for
     /// different sessions can arrive in any order.
     revalidations: BTreeMap<SessionId, VecDeque<AskedBy>>,
 }
@@ -37,8 +38,7 @@ impl Asked {
         self.syncs.push_back(by);
     }
 
-    /// Records that the leader has answered the oldest sync. Returns the client that was waiting for the answer, if
-    /// there is one.
+    /// Records the leader's reply to the oldest `sync` request. Returns the client that was waiting for it, if any.
     pub(crate) fn synced(&mut self) -> Option<AskedBy> {
         self.syncs.pop_front()
     }
@@ -48,8 +48,7 @@ impl Asked {
         self.revalidations.entry(session).or_default().push_back(by);
     }
 
-    /// Records the leader's reply to a REVALIDATE request. Returns the client that was waiting for the answer, if there
-    /// is one.
+    /// Records the leader's reply to a REVALIDATE request. Returns the client that was waiting for it, if any.
     pub(crate) fn revalidated(&mut self, session: SessionId) -> Option<AskedBy> {
         let waiting = self.revalidations.get_mut(&session)?;
         let by = waiting.pop_front();
@@ -59,9 +58,8 @@ impl Asked {
         by
     }
 
-    /// Returns whether a client of this server has sent another request to resume `session`, which the leader has not
-    /// answered yet. This happens if the client reconnects while its first request is pending. Call this right after
-    /// handling the leader's answer to a REVALIDATE request for `session`.
+    /// Returns whether a client of this server still has a REVALIDATE request pending for `session`. Call this right
+    /// after handling a REVALIDATE reply, to detect that the client has reconnected again in the meantime.
     pub(crate) fn has_asked_again(&self, session: SessionId) -> bool {
         let waiting = self.revalidations.get(&session);
         waiting.is_some_and(|waiting| waiting.contains(&AskedBy::Here))

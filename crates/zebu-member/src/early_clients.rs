@@ -1,9 +1,8 @@
-//! Clients that connect during an election.
+//! Holds connections that arrive during an election open until the election ends.
 //!
-//! Java servers disconnect clients that connect while there is no leader. During an election, a client that has just
-//! lost its connection is therefore rejected by every server. The client waits a second before it tries them all again,
-//! and may then pick a server that does not respond. An election among healthy servers takes only milliseconds, so this
-//! server holds new connections open until the election ends.
+//! Healthy servers elect a leader within milliseconds, so waiting is faster for the client than reconnecting. Java
+//! servers close such connections instead. The client then fails on every server, pauses for a second, and may lose
+//! more time by retrying on an unresponsive server.
 
 use alloc::collections::BTreeMap;
 

@@ -12,8 +12,7 @@ pub enum Fault {
     RevalidatesEarly,
     /// A leader accepts requests from learners while it is handing over its leadership.
     TakesRequestsAtTheEnd,
-    /// An observer that ran without a transaction log later votes or becomes leader while some of its transactions
-    /// exist only in memory.
+    /// A former observer votes or becomes leader although it has transactions that it never wrote to disk.
     VouchesForMemory,
     /// When a leader steps down, it closes its connections without sending the last commit messages.
     EndsLinksUnflushed,
@@ -34,8 +33,8 @@ pub enum Fault {
     JudgesAfterPause,
     /// A server keeps a proposed configuration after the transaction that contains it was truncated from the log.
     KeepsLostConfig,
-    /// After discarding a proposed configuration that is not in its log, a server fails to fall back to the newest
-    /// configuration in the log.
+    /// A server discards a proposed configuration that is missing from its log, but does not revert to the last
+    /// configuration that was logged.
     ForgetsLoggedConfig,
     /// An idle follower spins, because it always asks to be woken up immediately.
     WakesForNothing,

@@ -15,8 +15,10 @@ impl<O: Outside> Member<O> {
         self.node.is_from_disk() && !self.is_disk_behind
     }
 
-    /// Returns whether this server may start a snapshot. A server that may have lost data is not allowed to: the
-    /// snapshot would make its data look complete after a restart, and the server would then vote in elections.
+    /// Returns whether this server may start a snapshot.
+    ///
+    /// Snapshots are forbidden while the server is recovering from possible data loss. After a restart, a snapshot
+    /// would make the incomplete data look complete, and the server would wrongly be allowed to vote.
     pub const fn may_snapshot(&self) -> bool {
         self.has_complete_log() && self.peer.is_trusted()
     }
@@ -32,8 +34,8 @@ impl<O: Outside> Member<O> {
         let recent = out.reload()?;
         let last = recent.last();
         if self.is_disk_behind {
-            // Reload the epoch too. The transactions that existed only in memory have just been discarded, and the
-            // remaining data may belong to an older epoch.
+            // Reloading has discarded the transactions that were only in memory, so the data may now be from an older
+            // epoch. Reload the current epoch to match.
             let epoch = out.load_current_epoch(last)?;
             self.peer.history_is_of(epoch);
         }
@@ -46,8 +48,8 @@ impl<O: Outside> Member<O> {
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
     pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
-            // This server may have lost data, and must not vote until it has caught up. Record that on disk before
-            // installing the leader's snapshot. Otherwise the data directory would look complete after a restart.
+            // This server may have lost data, so it must not vote until it has caught up. Write a marker to disk before
+            // installing the snapshot. Without the marker, a restart would make the server think its data is complete.
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();

@@ -1,4 +1,4 @@
-//! The leader's work: proposing transactions and answering requests from learners (followers and observers).
+//! Leader logic: proposes transactions, and handles requests from learners (followers and observers).
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -20,10 +20,10 @@ pub(crate) struct Leading {
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
     next_sync: u64,
-    /// Memory for the transactions that this server proposes.
+    /// Arena that holds the serialized transactions in this server's proposals.
     arena: Arena,
-    /// The value of `Leader::membership_number` when the membership was last passed to the `Node`. If the number has
-    /// changed since then, so has the membership.
+    /// The value of the change counter `Leader::membership_number` when the membership was last passed to the `Node`.
+    /// Used to detect that the `Node`'s copy may be out of date.
     pub(crate) known_membership: Option<u64>,
 }
 
@@ -32,7 +32,7 @@ impl Leading {
         self.syncs.len()
     }
 
-    /// Returns whether a learner is still waiting for the answer to a REVALIDATE request, which asks whether a session
+    /// Returns whether a learner is still waiting for the reply to a REVALIDATE request, which asks whether a session
     /// exists.
     fn is_revalidating(&self, id: LearnerId) -> bool {
         let mut askers = self.syncs.iter().map(|(_, asker)| asker);
@@ -47,8 +47,8 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// A learner's REVALIDATE request, which asks whether a reconnecting client's session exists. Like a `sync`
-    /// request, it is answered only after a quorum has confirmed that this server is still the leader.
+    /// A deferred reply to a learner's REVALIDATE request, which asks whether a reconnecting client's session exists.
+    /// Like a `sync` reply, it is sent once a quorum has confirmed that this server is still the leader.
     Revalidation {
         learner: LearnerId,
         session: SessionId,
@@ -72,9 +72,8 @@ impl<O: Outside> Member<O> {
                 txn: leading.arena.copy(txn),
             })
             .collect();
-        // Handle pending `sync` requests before proposing new transactions, because a client's `sync` must take effect
-        // before its later writes. It is safe for a `sync` to miss the new transactions, since no client has seen their
-        // results yet.
+        // Handle `sync` requests before sending the new proposals, so that a client's later write cannot overtake its
+        // `sync`. A `sync` does not have to cover these proposals, because no client has seen their results yet.
         for _ in 0..self.node.take_new_syncs() {
             self.sync(out, SyncFor::Client)?;
         }
@@ -224,11 +223,11 @@ impl<O: Outside> Member<O> {
                     peer.receive_from_learner(id, message, now, effects)
                 })
             }
-            // Disconnect a learner that sends a client's request before it has caught up with the leader, or while this
-            // server is not actively leading.
+            // Client requests may be forwarded only once the learner has caught up, and only while this server is the
+            // active leader. Otherwise, disconnect the learner.
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if !is_leading => {
-                // Choose the reason to log for disconnecting the learner. The learner is not at fault if this server
-                // has stopped leading because a reconfiguration chose a different leader.
+                // If a reconfiguration has replaced this server as leader, log that as the reason for disconnecting
+                // instead of blaming the learner.
                 let is_retired = has_history && self.peer.as_leader().is_some_and(Leader::is_retired);
                 let why = if is_retired {
                     RETIRED
@@ -245,8 +244,8 @@ impl<O: Outside> Member<O> {
                     .host()
                     .read(|_, outputs| node.learner_revalidates(key, session, timeout_ms, now, outputs));
                 let has_in_flight = valid && node.look_up_in_flight(session).is_some();
-                // Answer each learner's REVALIDATE requests in order. A Java follower that serves observers matches
-                // each answer only against its oldest request, so it waits forever if answers arrive out of order.
+                // Defer this reply if an earlier REVALIDATE reply to the same learner is still pending. A Java follower
+                // that serves observers expects these replies in order, and waits forever if they are reordered.
                 // Source: `ObserverMaster.revalidateLearnerSession`.
                 let is_behind = matches!(&self.duty, Duty::Leading(leading) if leading.is_revalidating(id));
                 if (has_in_flight || is_behind) && !self.has(Fault::RevalidatesEarly) {
@@ -298,8 +297,8 @@ impl<O: Outside> Member<O> {
 
     pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {
-            // This server was an observer that wrote no transaction log, and learned only during the election that it
-            // is now a voter. It must step down, because some of its transactions are not on disk.
+            // Step down, because some of this server's transactions are not on disk. This can happen if it ran as an
+            // observer without a transaction log, and only found out during the election that it is now a voter.
             LeaderEffect::SaveAcceptedEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down(

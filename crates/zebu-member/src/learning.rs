@@ -1,5 +1,4 @@
-//! The work of a learner (a follower or observer): receiving transactions from the leader, and forwarding client
-//! requests to it.
+//! Learner (follower or observer) logic: receives transactions from the leader, and forwards client requests to it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -17,8 +16,7 @@ use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
 
-/// The state of a follower or observer. `R` is `Outside::ReceivedTree`, the type that represents a tree received from
-/// the leader until that tree is saved.
+/// The state of a follower or observer. The type parameter `R` is `Outside::ReceivedTree`.
 #[derive(Debug)]
 pub(crate) struct Learning<R> {
     /// Id of the connection to the leader.
@@ -28,7 +26,7 @@ pub(crate) struct Learning<R> {
     /// Sessions that this follower's observers have reported as active, with their timeouts in milliseconds. They have
     /// not been reported to the leader yet.
     pub(crate) active_on_observers: BTreeMap<SessionId, i32>,
-    /// The data needed to save a tree received from the leader. It is kept until the tree is on disk.
+    /// A tree that has been received from the leader but not yet saved to disk.
     received: Option<R>,
 }
 
@@ -137,8 +135,8 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    /// Handles a message from the leader that does not carry an ordinary transaction. `config` is the serialized
-    /// ensemble configuration, if the message contains one.
+    /// Handles the leader's control messages and reconfiguration transactions. `config` is the serialized ensemble
+    /// configuration, if the message contains one.
     fn leader_answered(
         &mut self,
         out: &mut O,
@@ -216,9 +214,8 @@ impl<O: Outside> Member<O> {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
-            // A reconfiguration is turning this observer into a voter, so its acknowledgement would count towards the
-            // quorum. But some of its transactions exist only in memory, and a crash would lose them. Disconnect from
-            // the leader instead of acknowledging.
+            // Disconnect instead of acknowledging the new leader. This observer is being promoted to a voter, so the
+            // leader would count on it to have every transaction on disk, but some of them are only in memory.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down(
@@ -228,8 +225,8 @@ impl<O: Outside> Member<O> {
                 });
             }
             LearnerEffect::SaveCurrentEpoch(epoch) => {
-                // Do not save the epoch while some transactions exist only in memory. After a restart, the server takes
-                // the saved epoch as proof that everything received from the leader up to this point is on disk.
+                // Skip saving the epoch if some transactions are only in memory. After a restart, the saved epoch would
+                // wrongly imply that everything received from the leader so far is on disk.
                 if !self.is_disk_behind {
                     out.save_current_epoch(epoch)?;
                 }
@@ -248,9 +245,8 @@ impl<O: Outside> Member<O> {
                 }
                 self.follow_up(out, |peer, now, effects| peer.truncated(wanted, last, now, effects));
             }
-            // The leader is sending a full tree, so drop the old tree now to save memory. If the connection breaks, the
-            // old tree is reloaded from disk. The download itself is left to the program that embeds this crate, which
-            // reports when it is complete.
+            // The leader is sending a full tree, which the host program downloads and passes to `tree_received`. Drop
+            // the old tree now to save memory. If the download fails, the old tree is reloaded from disk.
             LearnerEffect::LoadSnapshot => {
                 let settings = out.host().read(|replica, _| replica.tree().settings().clone());
                 self.replace_tree(out, Tree::new(settings), false);
@@ -277,8 +273,8 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // An observer falls back to the leader if no follower accepts it in time. This server has just
-                // synchronized, so reset that timer.
+                // Now that this server is in sync, clear the timer that makes an observer give up on the followers and
+                // connect directly to the leader.
                 self.master.absent_since = None;
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);
@@ -348,12 +344,11 @@ impl<O: Outside> Member<O> {
         };
         let (node, now) = (&mut self.node, out.host().now());
         match learning.asked.revalidated(session) {
-            // This reply is for an earlier connection. The client has since reconnected, and a second REVALIDATE
-            // request is pending. Keep the client waiting until that one is answered.
+            // Ignore this reply, because the client has reconnected since and a newer REVALIDATE request is pending.
             //
-            // Otherwise the client could send a write and move to another server while the second request is still in
-            // transit. On receiving that request, the leader would assign the session back to this server. It would
-            // then execute the stale write after the client's newer writes.
+            // Resuming the session now could reorder writes. Suppose the client sends a write here and then moves to
+            // another server. When the pending REVALIDATE reaches the leader, it moves the session back to this server.
+            // The leader then accepts the old write, after newer writes that the client sent through the other server.
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()
@@ -368,7 +363,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Handles the leader's answer to the oldest pending `sync` request.
+    /// Handles the leader's reply to the oldest pending `sync` request.
     fn sync_answered(&mut self, out: &mut O) {
         let Duty::Learning(learning) = &mut self.duty else {
             return;

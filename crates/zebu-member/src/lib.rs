@@ -1,8 +1,8 @@
-//! Determines the order in which an ensemble member does its work.
+//! The control logic of an ensemble member, independent of any I/O.
 //!
-//! [`Member`] connects a [`Node`](zebu_node::Node) (clients, transactions) with a [`Peer`](zebu_zab::Peer) (the
-//! ensemble), and decides the order in which work is done. The host program, which embeds this crate, does the work and
-//! reports the results:
+//! [`Member`] connects a [`Node`](zebu_node::Node) (clients, transactions) with a [`Peer`](zebu_zab::Peer)
+//! (elections, replication), and decides what happens in which order. The host program, which embeds this crate,
+//! performs the I/O and reports the results:
 //!
 //! ```text
 //!                 +------------------ Member -------------------+

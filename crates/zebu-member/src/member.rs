@@ -24,9 +24,9 @@ use crate::settling::{Looking, Settling};
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
-/// Minimum time, in milliseconds, before a leader whose disk is still nearly full tries again to hand over its
-/// leadership. If it was re-elected after the first attempt, trying again at once would not help: either the other
-/// servers cannot form a quorum without it, or their disks are full too.
+/// How long a leader with a nearly full disk waits before retrying a leadership handover, in milliseconds. A quick
+/// retry would be pointless: if the same server was re-elected, then the other servers either have full disks too or
+/// cannot form a quorum without it.
 const HANDOVER_RETRY_MS: u64 = 10 * 60 * 1000;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
@@ -57,9 +57,9 @@ pub struct MemberConfig {
     /// Maximum total size, in bytes, of the transactions waiting to be written to this server's log. This backlog grows
     /// when the disk is slow and the other servers form a quorum without this one.
     pub unlogged_bytes_max: usize,
-    /// Whether any committed ensemble configuration has ever included this server. While this is `false`, the server
-    /// keeps its original configuration files, because they are its only record of which addresses to listen on and
-    /// which servers to contact.
+    /// Whether this server has ever been a member of a committed ensemble configuration. Until it is, it must not
+    /// overwrite its original configuration files, because only they tell it which addresses to listen on and which
+    /// servers to contact.
     pub was_member: bool,
 }
 
@@ -105,11 +105,11 @@ pub struct Member<O: Outside> {
 /// State of a member that is shutting down.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ending {
-    /// During shutdown, a follower or observer keeps processing the leader's messages so that it can answer its
-    /// clients' pending requests. It stops at this deadline, even if some clients are still waiting.
+    /// Deadline for a follower or observer to complete its clients' pending requests. After this time, it stops
+    /// processing the leader's messages, even if some clients are still waiting.
     leaves_by: Millis,
-    /// Whether this follower or observer has stopped processing the leader's messages. This lets shutdown finish,
-    /// because no new transactions need to be logged.
+    /// Whether this follower or observer has started to ignore the leader's messages. It does so to keep new
+    /// transactions from delaying the shutdown.
     pub(crate) has_left: bool,
 }
 
@@ -292,8 +292,8 @@ impl<O: Outside> Member<O> {
         out.host().forget_watches(conn);
     }
 
-    /// Performs one step of restoring the tree from a snapshot. See [`Node::restore`]. During a leadership handover,
-    /// only `RestoreStep::End` is accepted, because the leader might step down before any other step completes.
+    /// Performs one step of restoring the tree from a snapshot; see [`Node::restore`]. During a leadership handover,
+    /// rejects every step except `RestoreStep::End`, because the leader might resign before the step completes.
     pub fn restore(&mut self, out: &mut O, step: RestoreStep, now: Now) -> Option<Zxid> {
         let is_handing_over = self.peer.as_leader().is_some_and(Leader::is_handing_over);
         if is_handing_over && !matches!(step, RestoreStep::End) {
@@ -346,8 +346,8 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_reported(&change, now, effects))?;
         }
-        // A voter that has stopped leading or following does not answer election notifications until it starts the next
-        // election. Its answer would report its old role, so other servers might vote for the old leader again.
+        // Ignore election notifications if this voter has left its old role but not yet started the next election. A
+        // reply would still report the old role, which could lead other servers to vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
             return Ok(());
         }
@@ -432,8 +432,8 @@ impl<O: Outside> Member<O> {
             self.note_transfers(out, now);
             self.turn_early_clients_away(out, now);
             self.read_only_if_due(out, now);
-            // Check the replication timeouts before expiring sessions. After a long stall, a leader may find that it
-            // has lost its leadership, and then it must not expire any sessions.
+            // Check the replication timeouts before expiring sessions, so that a leader that has lost its quorum during
+            // a long stall steps down instead of expiring them.
             self.ask_peer(out, Peer::tick)?;
         }
         #[cfg(feature = "faults")]
@@ -446,8 +446,8 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Injected fault: runs every timer tick that was missed while the process was paused. Sessions then expire
-    /// although their clients may have been active.
+    /// Simulates a bug by replaying every timer tick that was missed while the process was paused. This can expire the
+    /// sessions of clients that were still active.
     #[cfg(feature = "faults")]
     fn tick_each(&mut self, host: &mut O::Host) {
         let now = host.now();
@@ -519,15 +519,13 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Passes an event to the replication state machine (`Peer`), but only queues the actions that it requests. Use
-    /// this while performing an earlier action, for example to report that an epoch has been saved. The loop in
-    /// `notify_peer` then performs the new actions after those already queued.
+    /// Passes an event to the replication state machine (`Peer`), and queues the resulting actions for `notify_peer` to
+    /// perform in order. Use this from inside an action handler, for example to report that an epoch has been saved.
     pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
         if self.effects.is_empty() {
-            // The queue is empty, so reuse the buffer of new actions as the queue. That is faster than moving thousands
-            // of actions into the queue.
+            // The queue is empty, so swap the two buffers instead of copying what may be thousands of actions.
             let effects = VecDeque::from(core::mem::take(&mut self.spare));
             self.spare = core::mem::replace(&mut self.effects, effects).into();
         } else {
@@ -539,9 +537,9 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether a newly committed ensemble configuration is still waiting to be saved (a `ConfigCommitted`
-    /// action is queued). Until it is saved, the file with the proposed configuration must stay on disk: after a crash,
-    /// that file would be the only sign that the log contains a configuration change.
+    /// Returns whether a newly committed ensemble configuration has yet to be saved to disk. If so, do not delete the
+    /// file that holds the proposed configuration. After a crash, the server would need that file to know that its log
+    /// contains a reconfiguration.
     pub(crate) fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
@@ -571,8 +569,8 @@ impl<O: Outside> Member<O> {
     fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         if out.host().has_room() {
             self.node.refuse_writes(false);
-            // Reset the rate limit on leadership handovers. If the disk fills up again, the leader should hand over at
-            // once, because the other servers may have gained free space since the last attempt.
+            // The disk has space, so clear the handover cooldown. If the disk fills up again, an immediate leadership
+            // handover is worth trying, because the other servers may have freed space since the last attempt.
             self.handed_over_at = None;
             return Ok(());
         }
@@ -582,8 +580,8 @@ impl<O: Outside> Member<O> {
         let is_handing_over = leader.is_some_and(Leader::is_handing_over);
         let tried_recently = self.handed_over_at.is_some_and(|at| now.since(at) < HANDOVER_RETRY_MS);
         let hands_over = has_follower && !tried_recently && self.node.role() == NodeRole::Leading;
-        // Refuse writes because the disk is nearly full. Do not refuse them during a leadership handover, since the
-        // next leader may have enough space.
+        // The disk is nearly full, so reject writes, unless leadership is being handed over. In that case, the next
+        // leader may have room for them.
         self.node.refuse_writes(!is_handing_over && !hands_over);
         if hands_over {
             self.handed_over_at = Some(now);
@@ -592,9 +590,9 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Gives up this server's role if its disk cannot keep up with the transactions that the other servers commit.
-    /// Transactions that are waiting to be logged stay in memory, and would eventually exhaust it. The server finishes
-    /// writing its log before it rejoins the ensemble.
+    /// Stops leading, following or observing if this server's disk cannot keep up with the ensemble's write rate.
+    /// Otherwise the backlog of unlogged transactions would eventually exhaust memory. The server rejoins the ensemble
+    /// once it has written the backlog to disk.
     fn watch_log(&mut self, out: &mut O) -> Result<(), Stopped> {
         let is_full = self.node.log_mut().byte_len() > self.config.unlogged_bytes_max;
         if !is_full || self.node.applied() <= self.node.last_logged() {
@@ -618,8 +616,8 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin_to_end(&mut self, out: &mut O) -> Result<(), Stopped> {
-        // Never start the shutdown twice. A follower or observer may already be discarding the leader's messages.
-        // Starting again would make it resume processing them, with some messages missing.
+        // Do nothing if shutdown has already begun. Resetting the shutdown state could make a learner resume processing
+        // the leader's messages after it has already skipped some.
         if self.ending.is_some() {
             return Ok(());
         }
@@ -634,14 +632,14 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Decides when a learner that is shutting down starts to ignore the leader. That happens once its own clients have
-    /// their replies, or when the deadline passes.
+    /// During shutdown, makes a learner start ignoring the leader once all its clients have received their replies, or
+    /// once the deadline has passed.
     ///
-    /// Shutdown waits until every received transaction is logged. That wait might never end if the learner kept
-    /// receiving writes from other servers' clients.
+    /// Without this, a steady stream of writes from other servers could delay shutdown forever, because the learner
+    /// must log every transaction that it receives before it exits.
     fn leave_leader(&mut self, now: Millis) {
-        // Do not ignore the leader yet if clients have been active since the last `Member::turn`. More of their
-        // requests may still be queued, and those requests may need a reply from the leader.
+        // Keep listening to the leader if there has been client activity since the last `Member::turn`, because more
+        // requests that need the leader may still be queued.
         let had_client_input = core::mem::take(&mut self.had_client_input);
         let Some(ending) = self.ending.filter(|ending| !ending.has_left) else {
             return;
@@ -651,15 +649,15 @@ impl<O: Outside> Member<O> {
         self.ending = Some(Ending { has_left, ..ending });
     }
 
-    /// Returns whether shutdown can complete: all transactions are logged, all committed ones are applied, and no work
-    /// depends on other servers. Set `is_late` when the wait for other servers has timed out; the last condition is
-    /// then ignored.
+    /// Returns whether shutdown can complete: all transactions are logged, all committed ones are applied, and this
+    /// server is not waiting for any other server. If `is_late` is `true`, the shutdown has timed out and no longer
+    /// waits for other servers.
     pub fn is_finished(&self, is_late: bool) -> bool {
         !self.node.is_logging() && !self.node.can_commit() && (is_late || !self.needs_others())
     }
 
     /// Returns whether this server is still waiting on other servers. A leader waits for its final proposals to be
-    /// acknowledged. A learner waits for answers to the requests that it has forwarded.
+    /// acknowledged, and a learner waits for replies to the requests that it has forwarded.
     fn needs_others(&self) -> bool {
         self.node.role() == NodeRole::Leading || self.node.has_waiting()
     }

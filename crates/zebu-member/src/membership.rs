@@ -14,9 +14,8 @@ use crate::member::{Duty, Member};
 use crate::outside::{Event, Outside};
 
 impl<O: Outside> Member<O> {
-    /// Saves `config` to disk as the most recently proposed ensemble configuration. If `config` is already committed,
-    /// deletes the saved proposal instead. Must be called before any transaction that follows this configuration change
-    /// is logged.
+    /// Saves `config` to disk as the latest proposed ensemble configuration. If `config` is already committed, deletes
+    /// the saved proposal instead. Call this before logging any later transaction.
     pub(crate) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
@@ -28,11 +27,11 @@ impl<O: Outside> Member<O> {
         Ok(())
     }
 
-    /// Returns the configuration to fall back to if the latest proposed reconfiguration is no longer in the log. This
-    /// can happen when the log is truncated. Returns `None` if no fallback is needed.
+    /// Returns the configuration to revert to if the log no longer contains the latest proposed reconfiguration, for
+    /// example after truncation. Otherwise returns `None`.
     ///
-    /// `last` is the zxid of this server's last transaction. The result is the newest configuration up to that zxid.
-    /// Pass it to [`zebu_zab::Peer::config_logged`].
+    /// The result is the newest configuration as of `last`, this server's last zxid. The caller must pass the result to
+    /// [`zebu_zab::Peer::config_logged`].
     pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
@@ -47,7 +46,7 @@ impl<O: Outside> Member<O> {
     ///
     /// Source: `QuorumPeer.processReconfig`, `setQuorumVerifier`.
     pub(crate) fn config_activated(&mut self, out: &mut O, config: &Arc<QuorumConfig>) -> Result<(), Stopped> {
-        // Reply now to the client that requested the change, because this server may be about to stop serving it.
+        // Reply to the `reconfig` request first, because the new configuration may make this server drop its clients.
         self.commit(out)?;
         out.note(Event::ConfigActivated(config));
         self.config_text = config.to_string().into_bytes();
@@ -71,8 +70,8 @@ impl<O: Outside> Member<O> {
         self.peer.members().is_news(config.version, own).then_some(config)
     }
 
-    /// Decodes an ensemble configuration received on the election port. Returns `None` if the sender is unknown. The
-    /// sender must be a member of either the received configuration or this server's committed configuration.
+    /// Decodes an ensemble configuration received on the election port. Returns `None` if the sender is listed neither
+    /// in that configuration nor in this server's committed one.
     pub(crate) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|_| self.peer.members().is_dynamic())?;
         match self.read_config(text) {

@@ -51,12 +51,11 @@ pub(crate) fn config_text(message: &LeaderMessage<Bytes>) -> Option<Bytes> {
     }
 }
 
-/// Returns whether two consecutive acknowledgements from a learner, for `before` and then `zxid`, can be merged into
-/// one for `zxid`. They can if `before` directly precedes `zxid`. Merging is safe because a learner that acknowledges a
-/// proposal has also logged all earlier ones.
+/// Returns whether a learner's ACK for `zxid` can replace its previous ACK, which was for `before`.
 ///
-/// An acknowledgement with counter 0 confirms the initial sync with the leader, and is never merged. Neither are
-/// acknowledgements from different epochs, even if their zxids are numerically adjacent.
+/// This is the case if the zxids belong to consecutive proposals in the same epoch, because acknowledging a proposal
+/// implies that all earlier ones are logged. An ACK whose zxid has counter 0 is never replaced, because it confirms the
+/// initial sync with the leader rather than a proposal.
 pub const fn ack_includes(zxid: Zxid, before: Zxid) -> bool {
     before.counter() > 0 && zxid.counter() > 1 && zxid.0 == before.0.wrapping_add(1)
 }
@@ -69,8 +68,8 @@ mod tests {
     fn an_acknowledgement_subsumes_only_that_of_the_preceding_proposal() {
         let includes = |zxid, before| ack_includes(Zxid(zxid), Zxid(before));
         assert!(includes(0x1_0000_0002, 0x1_0000_0001));
-        // Two acknowledgements must not be merged if the earlier one is for the initial sync (counter 0), if there is a
-        // gap between their zxids, or if their zxids are equal.
+        // An ACK cannot replace the ACK for the initial sync (counter 0), an ACK for a nonadjacent zxid, or an ACK for
+        // the same zxid.
         assert!(!includes(0x1_0000_0001, 0x1_0000_0000));
         assert!(!includes(0x1_0000_0003, 0x1_0000_0001));
         assert!(!includes(0x1_0000_0001, 0x1_0000_0001));

@@ -1,5 +1,5 @@
-//! Lets a follower act as the leader's proxy for observers. The follower forwards the observers' requests to the leader
-//! along with those of its own clients, and receives all the answers on one connection.
+//! Lets a follower act as a proxy between observers and the leader. Requests from the observers and from the follower's
+//! own clients share one connection to the leader.
 //!
 //! Source: `ObserverMaster`, `FollowerRequestProcessor`, `FollowerZooKeeperServer.sync`.
 
@@ -24,8 +24,8 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         message: &LearnerMessage<Bytes>,
     ) -> Result<(), Stopped> {
-        // First forward any pending requests from this server's own clients. One of those clients may since have moved
-        // to the observer, and its requests must stay in order.
+        // Forward the pending requests of this server's own clients first. Otherwise, if a client has just moved from
+        // this server to the observer, its new requests could overtake its old ones.
         self.forward(out);
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
@@ -44,8 +44,8 @@ impl<O: Outside> Member<O> {
                 });
             }
             LearnerMessage::Ping { sessions, .. } => {
-                // Record the observer's active sessions; they are reported in this follower's next reply to the
-                // leader's ping. Ignore unknown sessions, so that observers cannot fill this server's memory.
+                // Remember the observer's active sessions, to report them when the leader next pings this follower.
+                // Skip unknown sessions, so that an observer cannot exhaust this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
                     if node.sessions().handle(*session).is_some() {
                         learning.active_on_observers.insert(*session, *timeout_ms);
@@ -75,17 +75,17 @@ impl<O: Outside> Member<O> {
                     out.host()
                         .read(|_, outputs| node.observer_serves(observer, *session, outputs));
                 }
-                // A client may close its session through any server. So, like the leader, accept a `closeSession`
-                // request even if the session has moved to another server.
+                // Check whether the session has moved to another server. As on the leader, `closeSession` is exempt,
+                // because a client may close its session through any server.
                 let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
                     && !node.may_write(observer, *session)
                     && !accepts_late;
-                // Reject the request if its session has moved to another server, or if clients are not allowed to send
-                // that kind of request. Java observers do not filter out such requests.
+                // Reject the request if its session has moved, or if it is of a type that clients may not send. Java
+                // observers forward such requests unchecked.
                 //
-                // A rejected request cannot simply be dropped, because the observer expects the leader to answer every
-                // request. Forward a malformed multi in its place: both zebu and Java leaders answer a malformed multi
-                // with an error transaction.
+                // The observer expects a result from the leader for every request, so the request cannot just be
+                // dropped. Replace it with a malformed multi, which makes both zebu and Java leaders produce an error
+                // transaction.
                 let passed = if is_late { None } else { passed_on(*op, body) };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),
@@ -108,8 +108,8 @@ impl<O: Outside> Member<O> {
     }
 }
 
-/// Returns a version of a request body that is safe to forward, meaning that it cannot crash a zebu or Java leader.
-/// Returns `None` if the request must be refused.
+/// Sanitizes a request body so that forwarding it cannot crash a zebu or Java leader. Returns `None` if the request
+/// must be rejected.
 ///
 /// Source: `FollowerRequestProcessor.run`.
 fn passed_on(op: i32, body: &[u8]) -> Option<Cow<'_, [u8]>> {

@@ -1,5 +1,5 @@
-//! The interface through which an ensemble member reaches its files and the other servers. It supplements [`Host`],
-//! which covers what a standalone server needs.
+//! The interface for I/O that only ensemble members need, such as saving epochs and communicating with other servers.
+//! I/O that standalone servers also need goes through [`Host`].
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,9 +13,9 @@ use zebu_zab::{LearnerId, LogRead, Members, Proposal, RecentHistory};
 
 use crate::routes::Route;
 
-/// A member's disk, connections to other servers, and saved ensemble configurations.
+/// Gives an ensemble member access to its files and to the other servers.
 ///
-/// Disk writes are synchronous: once a method that can return [`Stopped`] has succeeded, its changes are durable.
+/// Disk writes are synchronous: when a fallible method returns `Ok` rather than [`Stopped`], its changes are durable.
 /// Messages on one connection arrive in order, but delivery is not guaranteed.
 pub trait Outside {
     /// The interface to this server's client connections, committed tree and transaction log.
@@ -44,14 +44,15 @@ pub trait Outside {
     /// If the disk fails.
     fn save_current_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped>;
 
-    /// Reads from disk the epoch that the stored data belongs to. `last` is the last transaction on disk.
+    /// Returns the epoch of the data on disk. `last` is the zxid of the last transaction on disk.
     ///
     /// # Errors
     /// If the disk fails.
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped>;
 
-    /// Records on disk that this server is recovering its lost data from the leader of `epoch`. Pass `None` once the
-    /// data is complete. Until then, the server must not vote, even after a restart.
+    /// Writes a marker to disk to record that this server is recovering lost data from the leader of `epoch`. While the
+    /// marker exists, the server must not vote, even after a restart. Pass `None` to clear it once recovery is
+    /// complete.
     ///
     /// # Errors
     /// If the disk fails.
@@ -64,8 +65,11 @@ pub trait Outside {
     /// Resumes logging after transaction `last`, and allows snapshots again.
     fn resume_files(&mut self, last: Zxid);
 
-    /// Removes all transactions after `last` from the log, if possible. The caller then reloads its data from disk to
-    /// find out which transactions remain. Called only between `release_files` and `resume_files`.
+    /// Tries to remove all transactions after `last` from the log. Called only between `release_files` and
+    /// `resume_files`.
+    ///
+    /// Returns `Ok` even if the log cannot be truncated at that point, so the caller must reload the data to find out
+    /// which transactions remain.
     ///
     /// # Errors
     /// If the disk fails.
@@ -120,8 +124,10 @@ pub trait Outside {
     /// Opens a port for learners. It stays open until [`Outside::end_links`].
     fn open_port(&mut self, port: LearnerPort);
 
-    /// Waits for `delay_ms`, then connects to the first reachable server in `routes`. The implementation must tag every
-    /// event from this connection with the id `connection`. A later call with a higher id replaces this connection.
+    /// Waits for `delay_ms`, then connects to the first reachable server in `routes`.
+    ///
+    /// `connection` is the new connection's id, which the implementation must include in every event that it reports
+    /// for the connection. Calling this method again with a higher id replaces the connection.
     fn connect(&mut self, connection: u64, routes: Vec<Route>, delay_ms: u64);
 
     /// Sends a message to a learner.
@@ -191,7 +197,7 @@ pub enum Event<'a> {
     Looking,
     /// The election has ended, whether or not a leader was found.
     Found,
-    /// The server was elected and is waiting for learners.
+    /// This server has been elected leader, and is waiting for learners to connect.
     Elected,
     /// The server is connecting to a leader, directly or through another server.
     Connecting {
@@ -211,11 +217,11 @@ pub enum Event<'a> {
     },
     /// This server, as leader, has just proposed these transactions.
     Proposed(&'a [Proposal]),
-    /// A quorum has logged everything up to this transaction, so this leader commits it.
+    /// This leader is committing all transactions up to the given zxid, because a quorum has logged them.
     Committed(Zxid),
     /// This learner has received a proposal.
     ProposalReceived(Zxid),
-    /// The leader has committed everything up to this transaction.
+    /// This learner has been told that all transactions up to the given zxid are committed.
     CommitReceived(Zxid),
     /// This server is removing all transactions after this zxid, at the leader's request. They were never committed.
     Truncating(Zxid),
@@ -228,7 +234,7 @@ pub enum Event<'a> {
         /// The error.
         error: &'a ConfigTextError,
     },
-    /// A client's reconfiguration request was refused.
+    /// A client's reconfiguration request was rejected.
     ReconfigRefused(&'a ReconfigRefusal),
     /// The leader has answered a request that this server did not send.
     UnexpectedAnswer,

@@ -57,8 +57,8 @@ impl<O: Outside> Member<O> {
         let mut routes = masters(members.committed(), leader, port, self.master.last, |end| {
             out.random_below(end)
         });
-        // Fall back to the leader if there is no follower to try, or if none has accepted this observer for a long
-        // time. The delay keeps observers from adding load to the leader during a brief follower outage.
+        // Fall back to the leader if there are no followers to try, or if this observer has been trying them for too
+        // long. Falling back sooner would add load to the leader whenever the followers are briefly unavailable.
         if routes.is_empty() || now.since(since) >= self.config.master_timeout_ms {
             routes.extend(leader_route(members, leader));
         }
@@ -66,8 +66,8 @@ impl<O: Outside> Member<O> {
     }
 }
 
-/// Returns how to reach the leader. Includes the leader's addresses from every ensemble configuration that this server
-/// currently holds.
+/// Returns the route to the leader. The leader's addresses are collected from all known ensemble configurations,
+/// whether committed or not.
 fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     let mut addresses: Vec<HostPort> = Vec::new();
     for config in members.known() {
@@ -82,8 +82,8 @@ fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     (!addresses.is_empty()).then_some(Route { sid: leader, addresses })
 }
 
-/// Returns how to reach each voter other than the leader, in random order. `last` is the voter that this observer was
-/// previously connected to; it is placed at the end.
+/// Returns routes to all voters except the leader. The order is random, except that the voter this observer was
+/// previously connected to (`last`) goes at the end.
 fn masters(
     config: &QuorumConfig,
     leader: Sid,

@@ -12,9 +12,8 @@ use crate::outside::{Event, MemberRole, Outside};
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
-/// Minimum time, in milliseconds, before a server with a nearly full disk hands over its leadership again after a
-/// successful handover. A handover is successful if the server becomes a follower. After a failed handover, the server
-/// waits for the longer `HANDOVER_RETRY_MS`.
+/// Minimum interval, in milliseconds, between two leadership handovers caused by a nearly full disk. Applies if the
+/// earlier handover succeeded in making this server a follower. Otherwise the longer `HANDOVER_RETRY_MS` applies.
 const NEXT_HANDOVER_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
@@ -38,12 +37,12 @@ impl<O: Outside> Member<O> {
     pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
         let role = self.role;
-        // Reply to clients whose transactions are committed. During a handover, the leader steps down as soon as its
-        // last transaction commits, so these replies may still be pending.
+        // Send the replies for committed transactions before disconnecting the clients. Some may still be unsent,
+        // because a leader that is handing over steps down as soon as its last transaction commits.
         self.commit(out)?;
         self.stop_serving(out);
-        // A voter must not advertise transactions in an election unless they are on its disk, because a crash could
-        // lose them. If some are only in memory, reload the data from disk.
+        // If this voter has transactions that are only in memory, discard them by reloading from disk. Its vote must
+        // not be based on transactions that it could lose in a crash.
         let must_reload = must_reload || self.vouches_for_memory();
         if !self.has(Fault::EndsLinksUnflushed) {
             // Send the final commit messages now, because clients of other servers are waiting for those transactions.
@@ -58,8 +57,8 @@ impl<O: Outside> Member<O> {
         });
         let now = out.host().mono();
         if role == MemberRole::Follower && self.handed_over_at.is_some_and(|at| now.since(at) >= NEXT_HANDOVER_MS) {
-            // This server gave up its leadership earlier because its disk was nearly full. It then became a follower,
-            // so the handover worked. Clear the cooldown so that it can hand over again if it is re-elected.
+            // This server has been a follower since it handed over leadership for lack of disk space, so that handover
+            // succeeded. Clear the cooldown, so that the server can hand over again if it is re-elected.
             self.handed_over_at = None;
         }
         self.duty = Duty::Settling(Settling {
@@ -78,10 +77,10 @@ impl<O: Outside> Member<O> {
         if settling.not_before.is_some_and(|at| at > now) {
             return Ok(());
         }
-        // The wait has ended, so clear the deadline. A deadline in the past would wake this server over and over.
+        // Clear the expired deadline, or it would keep waking this server in a busy loop.
         settling.not_before = None;
-        // A server that is shutting down does not join the election. After a restart, it continues from the
-        // transactions in its log.
+        // Do not start an election while the log is still being written, or during shutdown. Transactions that are left
+        // unapplied at shutdown are recovered from the log on restart.
         if self.node.is_logging() || self.ending.is_some() {
             return Ok(());
         }
@@ -99,7 +98,7 @@ impl<O: Outside> Member<O> {
     /// Starts looking for a leader. `last` is the last transaction in this server's history.
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
-        // If this server's disk is nearly full, prefer any other candidate whose data is just as recent.
+        // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
         self.peer.yield_leadership(!out.host().has_room());
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let read_only_at = out.host().mono().plus(grace_ms);
@@ -125,11 +124,11 @@ impl<O: Outside> Member<O> {
 
     /// Starts serving read-only clients once the server has been without a leader long enough.
     ///
-    /// These clients see the data that this server had when it entered the election. That data may include uncommitted
+    /// These clients see the data that this server had when it entered the election, which may include uncommitted
     /// transactions.
     ///
-    /// Read-only clients cannot change anything. Java ZooKeeper, however, creates transactions for their sessions. It
-    /// assigns zxids to those transactions without logging them, and later offers them to learners (ZOOKEEPER-3526).
+    /// No transactions are created for read-only sessions. This avoids a bug in Java ZooKeeper, which creates such
+    /// transactions without logging them and later sends them to learners (ZOOKEEPER-3526).
     ///
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
     pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {
@@ -180,8 +179,8 @@ impl<O: Outside> Member<O> {
         let node = &mut self.node;
         let abandoned = out.host().read(|_, outputs| node.end_role(outputs));
         out.host().abandoned(abandoned);
-        // From now on, this server may apply uncommitted transactions. Clients must not be notified of those
-        // transactions, so remove all watches.
+        // Remove all watches. Before the next election, this server may apply uncommitted transactions, which must not
+        // trigger notifications.
         out.host().forget_all_watches();
     }
 

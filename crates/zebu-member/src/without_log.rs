@@ -1,10 +1,10 @@
-//! An observer that writes neither a log nor snapshots (`syncEnabled=false`). It keeps transactions from its leader
-//! only in memory.
+//! Support for observers that keep new transactions only in memory, with no log or snapshots (`syncEnabled=false`).
 //!
-//! The observer's disk holds the history it started with, or the last full tree received from a leader. After a
-//! restart, the observer resumes from there and fetches the missing transactions from its leader. `currentEpoch` stays
-//! at the epoch of the on-disk history. Otherwise, if the observer became a voter, other servers would think its
-//! history is newer than it really is.
+//! The data on disk changes only when a leader sends a full tree. After a restart, the observer loads that data and
+//! fetches the missing transactions from the leader.
+//!
+//! The `currentEpoch` file is not advanced past the data on disk. If it were, an observer that later became a voter
+//! would appear more up to date in elections than it really is.
 //!
 //! Source: `ObserverZooKeeperServer.syncRequestProcessorEnabled`.
 
@@ -21,15 +21,14 @@ impl<O: Outside> Member<O> {
 
     /// Returns whether to log transactions.
     pub(crate) fn writes_log(&self) -> bool {
-        // An observer that becomes a voter starts logging again. It first reloads its data from disk to discard the
-        // transactions that it had only in memory, because otherwise there would be a gap in the log.
+        // An observer that becomes a voter must start logging, but not while it has unlogged transactions, because that
+        // would leave a gap in the log. It first discards them by reloading its data from disk.
         let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
         self.config.observer_writes_log || begins_to_vote
     }
 
-    /// Returns whether this server is a voter, or is about to become one, while some of its transactions exist only in
-    /// memory. It must not vote in that state, because the other servers would assume that those transactions survive a
-    /// crash.
+    /// Returns whether this server has transactions only in memory even though it is, or is about to become, a voter.
+    /// If so, it must not vote, because other servers assume that a voter's transactions are durable.
     pub(crate) fn vouches_for_memory(&self) -> bool {
         self.is_disk_behind && self.is_to_vote() && !self.has(Fault::VouchesForMemory)
     }

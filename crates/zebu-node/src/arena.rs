@@ -3,7 +3,8 @@
 use bytes::{Bytes, BytesMut};
 
 const BLOCK_BYTES: usize = 8 << 10;
-/// Longer byte strings get their own allocation, so that at most an eighth of a block stays unused.
+/// Maximum length of a byte string that is stored in a shared block. Longer strings are allocated separately, so that
+/// no more than an eighth of a block is wasted.
 const PACKED_BYTES_MAX: usize = BLOCK_BYTES / 8;
 
 /// Copies short byte strings without allocating memory for each one.

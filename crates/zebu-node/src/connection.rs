@@ -40,8 +40,8 @@ pub enum Close {
 pub struct Answered {
     /// Opcode, as the client sent it.
     pub op: i32,
-    /// Whether the request as a whole was refused or could not be decoded. This is `false` if only individual
-    /// operations in a multi request failed, or if a read returned an error.
+    /// Whether the whole request was rejected or could not be decoded. Errors returned by reads, or by individual
+    /// operations in a multi request, do not count.
     pub is_refused: bool,
     /// The id that the client assigned to the request.
     pub xid: Xid,
@@ -70,15 +70,15 @@ pub trait Outputs<C> {
         self.answered(conn, answered);
     }
 
-    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) was applied after the client's
-    /// connection had closed. `bytes` is the size of the request, whose memory has now been freed.
+    /// Reports that a write passed to [`Node::requests`](crate::Node::requests) was applied, but gets no reply because
+    /// the client has disconnected. `bytes` is the size of the request, which is no longer held in memory.
     fn abandoned(&mut self, bytes: usize);
 
     /// Reports that a reconnecting client still has writes in flight from its earlier connections. Called right before
     /// [`Outputs::established`].
     ///
-    /// The client's reads must wait for those writes. Until [`Outputs::caught_up`] is called, the server must therefore
-    /// pass this connection's reads to the `Node`, like all its other requests.
+    /// Until [`Outputs::caught_up`] is called, the server must pass this client's reads to the `Node` instead of
+    /// serving them directly, so that they cannot overtake those writes.
     fn begin_catch_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -12,8 +12,10 @@ use crate::read::Replica;
 use crate::session::Expired;
 use crate::watch::WatchTable;
 
-/// Signals that the server must stop because of a fatal error, such as a disk failure. The `Host` implementation has
-/// already recorded the reason, and makes no further calls to the `Node`, so requests in flight are never answered.
+/// Signals that the server must stop because of a fatal error, such as a disk failure.
+///
+/// This type carries no details, because the `Host` has already recorded the cause. The `Node` is not called again
+/// after this error, so pending requests get no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stopped;
 
@@ -67,10 +69,10 @@ pub trait Host {
     /// Removes the watches of a closed connection.
     fn forget_watches(&mut self, conn: ConnId);
 
-    /// Removes the watches of all connections, which are about to be closed.
+    /// Removes all watches. Called when the server is disconnecting all of its clients.
     fn forget_all_watches(&mut self);
 
-    /// Writes as many pending replies as the clients' sockets accept.
+    /// Writes pending replies to the client sockets, as far as possible without blocking.
     fn send_replies(&mut self);
 
     /// Reports requests that will never be answered, because their connections have closed.
@@ -92,8 +94,8 @@ pub struct Progress {
     pub count: u64,
     /// Whether the host may start a snapshot now.
     ///
-    /// The tree can be ahead of this server's log, because other servers can form a quorum and commit a transaction
-    /// first. The host must therefore not finish a snapshot until every transaction in it is durable in that log.
+    /// Before finishing a snapshot, the host must wait until every transaction in it is durable in the local log. The
+    /// tree can be ahead of that log, because a quorum of other servers may commit a transaction first.
     pub may_snapshot: bool,
     /// How many times this server's tree was found to differ from the leader's, and details of the most recent
     /// mismatch.

@@ -1,6 +1,6 @@
 //! Sessions, watches and request ordering.
 //!
-//! The state is split into two values, because they are shared differently:
+//! The state is split into two parts, so that reads can run concurrently with other work:
 //!
 //! * [`Replica`] is the applied state: the tree after the last applied transaction. Readers share a reference to it
 //!   ([`Replica::read`]); only [`Node::commit`] changes it.
@@ -11,8 +11,8 @@
 //! Watches ([`WatchTable`]) have their own small lock, because a read registers its watch while it holds the shared
 //! reference to the replica.
 //!
-//! The driver, which is a server or a simulator, provides connections, locks and clocks. This crate builds without
-//! `std`.
+//! This crate builds without `std`. The host program (the server or the simulator) provides connections, locks and
+//! clocks.
 #![no_std]
 
 extern crate alloc;

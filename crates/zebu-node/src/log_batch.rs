@@ -9,8 +9,8 @@ use zebu_proto::txn::TxnRecord;
 /// requests is freed.
 pub(crate) const KEPT_BYTES_MAX: usize = 1 << 20;
 
-/// An ordered batch of transactions to write to the log. The code that receives a batch must make it durable before
-/// calling [`Node::committed`](crate::Node::committed).
+/// An ordered batch of transactions to write to the log. They must be durable on a quorum (or locally, on a standalone
+/// server) before they are reported to [`Node::committed`](crate::Node::committed).
 #[derive(Default)]
 pub struct LogBatch {
     bytes: Vec<u8>,

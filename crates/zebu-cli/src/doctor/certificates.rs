@@ -13,7 +13,7 @@ const AREA: &str = "certificate";
 /// Number of seconds in a day.
 const DAY: u64 = 24 * 3600;
 
-/// Describes what a key store and its trust store are used for.
+/// Text for the diagnostic messages about one key store and its trust store.
 #[derive(Clone, Copy)]
 struct Purpose {
     /// Names the TLS peers in diagnostic messages, for example "clients" or "other servers".
@@ -23,7 +23,7 @@ struct Purpose {
 }
 
 impl Purpose {
-    /// Describes a key store and trust store that the server needs in order to start.
+    /// Creates the `Purpose` for stores that are required for the server to start.
     const fn needed(name: &'static str) -> Self {
         let without = "the server does not start without this file";
         Self { name, without }
@@ -106,8 +106,7 @@ fn own(
             return findings.problem(AREA, error.to_string(), purpose.without);
         }
     };
-    // Check whichever certificate in the chain expires first, because an expired issuer also makes peers reject this
-    // server's certificate.
+    // Peers reject the whole chain if any certificate in it has expired, so check the one that expires first.
     let validities = material
         .chain
         .iter()

@@ -26,8 +26,8 @@ const MEASURING_MAX: Duration = Duration::from_secs(1);
 /// How long to wait before treating the disk as hung.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
 
-/// Warning threshold for the median flush time. With slower flushes, a client that waits for each reply gets fewer than
-/// 100 writes per second.
+/// Warn if the median flush takes longer than this. Such a disk limits a client that sends one write at a time to fewer
+/// than 100 writes per second.
 const SLOW: Duration = Duration::from_millis(10);
 /// Warning threshold for the duration of a single flush. A flush this slow delays all clients noticeably, and other
 /// servers may conclude that this one has failed.

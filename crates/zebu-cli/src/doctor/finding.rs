@@ -122,7 +122,7 @@ impl Findings {
     }
 }
 
-/// Escapes control characters, so that a file name or a server's answer cannot control the terminal.
+/// Escapes control characters, so that file names and server responses cannot inject terminal escape sequences.
 pub(super) fn one_line(text: &str) -> String {
     let escape = |c: char| match c.is_control() {
         true => c.escape_default().to_string(),

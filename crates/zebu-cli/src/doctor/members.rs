@@ -39,7 +39,8 @@ const CLOCKS_MS_MAX: u64 = 1000;
 /// The servers to examine.
 pub(super) struct Members<'a> {
     pub(super) servers: Vec<Server>,
-    /// Whether the user specified the servers. If not, they come from the configuration file and may not be running.
+    /// Whether the servers were given on the command line. If not, they were taken from the configuration file, and
+    /// might not be running.
     pub(super) are_named: bool,
     pub(super) config: Option<&'a Config>,
 }
@@ -270,8 +271,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
         let bytes = ask.send(&one.server, "dump").map_err(|error| error.to_string())?;
         orphans(&String::from_utf8_lossy(&bytes)).ok_or_else(|| "it does not answer the word dump".to_owned())
     };
-    // The first response to the `dump` command may miss a session that was created while the server was writing that
-    // response. Send `dump` again, and report an ephemeral node only if its session is still missing.
+    // If a session is created while the server is responding to `dump`, its ephemeral nodes can wrongly appear to be
+    // orphans. To avoid false alarms, send `dump` again and report only the orphans that appear in both responses.
     let confirmed = dump().and_then(|first| match first.is_empty() {
         true => Ok(first),
         false => dump().map(|second| first.intersection(&second).cloned().collect()),

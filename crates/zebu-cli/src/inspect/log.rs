@@ -19,8 +19,8 @@ use super::records::{Record, Records, RecordsError};
 use super::{InspectError, RECORD_BYTES_MAX, one_line};
 use crate::date::{self, date};
 
-/// The first line printed for a log file. It always shows database id 0, as Java ZooKeeper's files do. The file's
-/// actual value is not shown, because zebu uses that header field for another purpose.
+/// The first line printed for a log file. The database id is hard-coded to 0, the value that Java ZooKeeper writes,
+/// because zebu uses that field of the file header for other data.
 pub(super) const FIRST_LINE: &str = "ZooKeeper Transactional Log File with dbid 0 txnlog format version 2";
 
 /// Prints all transactions, including those after a damaged one. Then checks whether a server would accept the file.
@@ -39,8 +39,8 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     });
     let is_whole = match printed {
         Ok(()) => true,
-        // An incomplete record does not always mean that the file is damaged, because a server may still be writing it.
-        // The `check` call below makes that decision.
+        // An incomplete record is not necessarily an error, because a server may still be writing it. Let `check` below
+        // decide whether the file is damaged.
         Err(InspectError::Records(error)) if !matches!(error, RecordsError::Io { .. }) => false,
         Err(error) => return Err(error),
     };
@@ -207,7 +207,7 @@ mod tests {
     fn transactions_after_a_wrong_checksum_are_printed_and_the_file_is_damaged() {
         let (_dir, log) = log_with((1..=3).map(|err| Txn::Error { err }));
         let mut bytes = fs::read(&log).unwrap();
-        // The first record follows the 16-byte file header, and begins with its checksum.
+        // Corrupt the first record's checksum, which comes right after the 16-byte file header.
         bytes[16 + 7] ^= 1;
         fs::write(&log, bytes).unwrap();
         let mut out = Vec::new();

@@ -168,7 +168,7 @@ impl FileKind {
     }
 }
 
-/// Escapes control characters, so that text from clients cannot add lines or control the terminal.
+/// Escapes control characters, so that text from clients cannot inject extra lines or terminal escape sequences.
 fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {

@@ -59,7 +59,7 @@ impl Record {
 
     /// Returns the transaction's zxid, or `None` if the body is too short to contain one.
     pub(super) fn zxid(&self) -> Option<Zxid> {
-        // The zxid follows the session id and the cxid.
+        // In the transaction header, the zxid comes after the session id (8 bytes) and the cxid (4 bytes).
         let bytes = self.body.get(12..20)?.try_into().ok()?;
         (self.body.len() >= TxnHeader::BYTES).then_some(Zxid(i64::from_be_bytes(bytes)))
     }

@@ -34,7 +34,7 @@ pub(super) fn print(
         summary.add(&part);
         Ok(())
     })?;
-    // Java ZooKeeper counts the root twice: once as `/` and once as the empty path.
+    // Add 1 to match Java ZooKeeper, which counts the root twice: once as `/` and once as the empty path.
     writeln!(out, "ZNode Details (count={}):", summary.nodes + 1)?;
     read(file, &mut |part| match part {
         Part::Node(node) => print_node(&node, with_data, zone, out),

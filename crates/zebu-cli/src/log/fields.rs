@@ -49,7 +49,7 @@ impl Visitor<'_> {
         }
     }
 
-    /// Escapes control characters, because untrusted text must not control the terminal that shows the log.
+    /// Escapes control characters, so that untrusted text cannot inject terminal escape sequences into the log.
     fn write_message(&mut self, message: &str) -> fmt::Result {
         for c in message.chars() {
             if c.is_control() && c != '\n' && c != '\t' {

@@ -234,8 +234,8 @@ pub(crate) enum UsageError {
     /// The history has no line with this number. The message matches Java ZooKeeper's.
     #[error("Command index out of range")]
     Redo,
-    /// The history line that `redo` should repeat is itself a `redo` command, which could loop forever. The error
-    /// message matches Java ZooKeeper's.
+    /// The user tried to `redo` another `redo` command, which could loop forever. The error message matches Java
+    /// ZooKeeper's.
     #[error("No redoing redos")]
     RedoOfRedo,
     /// The path is invalid.
@@ -333,7 +333,7 @@ pub(crate) enum Surplus {
     Ignored,
 }
 
-/// A parsed command. If any of its words were ignored, `remark` holds a message for the user.
+/// A parsed command. If the parser ignored extra arguments, `remark` holds a warning for the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Parsed {
     pub(crate) command: Command,
@@ -416,9 +416,9 @@ impl Given {
         })
     }
 
-    /// Handles extra words after the last argument. Before ZooKeeper 3.5, a watch flag or node version was passed as a
-    /// trailing word rather than as an option. Current zkCli ignores a trailing version and changes the node without
-    /// checking its version. This shell does the same in zkCli compatibility mode, and otherwise rejects the command.
+    /// Handles extra words after the last argument, such as the trailing watch flag or version used before ZooKeeper
+    /// 3.5. A watch flag is treated as `-w`. A version, as in `delete /a 3`, is normally an error. With `--zkcli`, the
+    /// version is ignored and the node is changed unconditionally, as in current zkCli.
     fn take_surplus(&mut self, surplus: Surplus) -> Result<Option<String>, UsageError> {
         let command = self.spec.name;
         let words = std::mem::take(&mut self.surplus);

@@ -98,7 +98,7 @@ pub(crate) enum ShellError {
     Output(#[from] io::Error),
 }
 
-/// The target of a request: the session, or a node that the request reads, changes or creates.
+/// What a request operates on: either a node or the session itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Target {
     /// The request has no target node. Examples are `addauth` and `whoami`.

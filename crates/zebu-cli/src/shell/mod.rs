@@ -1,8 +1,12 @@
-//! `zebu shell`: reads and changes a tree, interactively or from a script.
+//! `zebu shell`: reads and modifies ZooKeeper nodes, interactively or from a script.
 //!
-//! `words` splits a line into words, `command` parses them according to the table in `spec`, and `run` executes the
-//! command. `client` contains the session, and `sink` prints the results as text or JSON. Lines are read by
-//! `interactive` from a terminal, and by `batch` from a pipe or a file.
+//! Each input line passes through these modules:
+//!
+//! 1. `interactive` reads the line from a terminal, or `batch` reads it from a pipe or file.
+//! 2. `words` splits the line into words.
+//! 3. `command` parses the words, using the command table in `spec`.
+//! 4. `run` executes the command, using the session provided by `client`.
+//! 5. `sink` prints the results as text or JSON.
 
 mod acl;
 mod batch;
@@ -125,7 +129,7 @@ impl Shell {
             Err(error) => {
                 report(&error, format);
                 let is_refused = matches!(&error, ShellError::Protection(error) if error.is_refused_login());
-                // With `--zkcli`, treat invalid arguments like any other error: zkCli has no separate code for them.
+                // With `--zkcli`, do not use the special exit code for invalid arguments, because zkCli has none.
                 ExitCode::from(match is_ready || is_refused || format == Format::ZkCli {
                     true => zk_cli::exit_code(&error, format),
                     false => exit_codes::INVALID_ARGUMENTS.0,
@@ -151,11 +155,11 @@ impl Shell {
         Ok((settings, servers))
     }
 
-    /// Loads the TLS and SASL credentials. A failed login is normally an error.
+    /// Loads the TLS and SASL credentials.
     ///
-    /// With `--zkcli`, the commands run unauthenticated instead, as in zkCli, because the Java client settings may be
-    /// meant for a server, and may name files that only the server's user can read. This fallback does not apply if the
-    /// login was requested with `--user` or `--jaas`.
+    /// A failed login is an error, except with `--zkcli`, where the shell continues unauthenticated as zkCli does. This
+    /// helps when the Java settings were written for a server and refer to files that the current user cannot read. If
+    /// the user explicitly asked to log in with `--user` or `--jaas`, a failure is always an error.
     ///
     /// Source: `ClientCnxn.SendThread.startConnect`.
     fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {

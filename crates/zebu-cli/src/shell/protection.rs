@@ -79,8 +79,8 @@ pub(crate) enum ProtectionError {
     /// An option has no effect without TLS.
     #[error("{0} needs TLS: add --trust-store FILE")]
     WithoutTls(&'static str),
-    /// Certificate revocation checks are enabled, but no file with revocation lists is configured. Unlike a server, the
-    /// client does not download these lists, because it might exit before the download completes.
+    /// Certificate revocation checking is enabled, but no revocation list (CRL) file is configured. Unlike the server,
+    /// the client needs a local file, because it may not run long enough to download a CRL.
     #[error("revoked certificates are only recognized with zookeeper.ssl.crl.location, the file with revocation lists")]
     Revocation,
     /// The credentials cannot be read, or the Kerberos login failed.
@@ -95,8 +95,8 @@ pub(crate) enum ProtectionError {
 }
 
 impl ProtectionError {
-    /// Returns whether this error is a failed Kerberos login. Callers need to know in order to choose the exit code:
-    /// every other `ProtectionError` counts as invalid arguments.
+    /// Returns whether a Kerberos login failed. This is the only `ProtectionError` that is not reported with the exit
+    /// code for invalid arguments.
     pub(crate) const fn is_refused_login(&self) -> bool {
         matches!(self, Self::Login(LoginError::Kerberos { .. }))
     }
@@ -227,8 +227,8 @@ impl ProtectionOptions {
         let section = section
             .or_else(|| java.get("zookeeper.sasl.clientconfig"))
             .unwrap_or(SECTION);
-        // A JAAS file named by a Java property may be meant for a server, so it is not an error if the file has no
-        // login entry for clients.
+        // If the JAAS file has no client section, skip the login unless the user passed `--jaas`. A file that was found
+        // through a Java property may have been written for a server.
         if self.jaas.is_none() && file.section(section).is_none() {
             return Ok(None);
         }

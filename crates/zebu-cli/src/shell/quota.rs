@@ -42,8 +42,8 @@ impl Numbers {
         Self(pairs.collect())
     }
 
-    /// Serializes the values for storage in a quota node. The node count and byte count come first. Values that newer
-    /// ZooKeeper versions added follow after an extra `=`, and old servers ignore everything after that `=`.
+    /// Formats the values as they are stored in a quota node, for example `count=3,bytes=10`. Fields added in newer
+    /// ZooKeeper versions are appended after an extra `=`, which makes old servers ignore them.
     pub(crate) fn to_text(&self) -> String {
         let mut text = format!("{NODES}={},{BYTES}={}", self.number(NODES), self.number(BYTES));
         let others: Vec<_> = self

@@ -13,7 +13,7 @@ use super::error::{On as _, ShellError, Target};
 const AHEAD: usize = 64;
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
 const TXN_BYTES_MAX: usize = 512 * 1024;
-/// Bytes reserved for each delete's headers and version in a transaction. The path is counted separately.
+/// Size allowance, in bytes, for one delete in a transaction. Covers the headers and version, but not the path.
 const DELETE_BYTES: usize = 32;
 
 /// Whether a walk continues after a node.
@@ -108,8 +108,8 @@ pub(crate) fn walk(
     }
 }
 
-/// Sends `getChildren` requests in advance for the next nodes to visit, without waiting for the replies. Stops if a
-/// request cannot be sent. That node's children are then requested when the walk reaches it.
+/// Prefetches the children of the next nodes to visit, by pipelining `getChildren` requests. If a request cannot be
+/// sent, prefetching stops, and the walk sends the request when it reaches that node.
 fn ask_ahead(client: &Client, level: &mut VecDeque<Unvisited>, watch: bool, asked: &mut usize) {
     for node in level.iter_mut().take(AHEAD) {
         if *asked >= 2 * AHEAD {

@@ -87,9 +87,10 @@ fn milliseconds(text: &str) -> Result<u32, UsageError> {
     })
 }
 
-/// Returns a callback that prints events, including connection state changes, between command results. It skips the
-/// event for a session's first connection. The thread that runs commands prints that one (see
-/// [`Context::first_connection`]), so that it always appears before the first result.
+/// Returns a callback that prints watch events and connection state changes.
+///
+/// The callback skips a session's initial "connected" event. That event must appear before any command output, so the
+/// thread that runs the commands prints it (see [`Context::first_connection`]).
 pub(super) fn announce() -> Announce {
     let is_lost = AtomicBool::new(false);
     Arc::new(move |event, chroot| {
@@ -110,11 +111,11 @@ pub(super) fn announce() -> Announce {
     })
 }
 
-/// Closes the session at the end of the input or after a single command. With `Format::ZkCli`, leaves the session open
-/// and just stops printing events.
+/// Cleans up after the last command. Normally this closes the session, but with `Format::ZkCli` it only stops printing
+/// events.
 ///
-/// zkCli closes its session only on `quit` and `close`. Otherwise it just closes the connection, without printing an
-/// event, so ephemeral nodes and locks remain until the session expires.
+/// zkCli disconnects silently without closing its session, unless the user runs `quit` or `close`. Its ephemeral nodes
+/// and locks therefore remain until the session expires.
 pub(super) fn leave(context: &mut Context, format: Format) {
     match format {
         Format::ZkCli => context.show_events(false),

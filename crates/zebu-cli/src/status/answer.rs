@@ -255,7 +255,7 @@ pub(crate) fn hash(text: &str) -> Result<Digests, Refusal> {
     digests.ok_or_else(|| Refusal::Nonsense(clean(text)))
 }
 
-/// Shortens text from a server, and replaces its control characters, which could otherwise control the terminal.
+/// Truncates text from a server, and replaces control characters so that it cannot inject terminal escape sequences.
 pub(crate) fn clean(text: &str) -> String {
     let shown = text.chars().take(SHOWN_CHARS);
     let mut clean: String = shown.map(|c| if c.is_control() { ' ' } else { c }).collect();

@@ -108,8 +108,8 @@ impl Status {
 }
 
 impl Ask {
-    /// Prepares for queries that may open a session: reads keys, certificates and passwords, and logs in to Kerberos if
-    /// it is configured. `timeout_ms` is the time limit for each answer.
+    /// Prepares for queries that may need a session. Loads the keys, certificates and passwords, and logs in to
+    /// Kerberos if configured. `timeout_ms` is the timeout for each response.
     fn with_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
         Ok(Self {
             protection: options.protection(&options.java_properties()?)?,

@@ -202,9 +202,8 @@ impl Report {
         leads.then_some((monitored.synced_voters?, monitored.synced_observers.unwrap_or(0)))
     }
 
-    /// Returns the number of transactions by which a server at `zxid` trails the leader. The reference point is the
-    /// first zxid that the leader reported during this run. Returns `None` if there is no leader, or if the server has
-    /// no transactions from the leader's epoch yet.
+    /// Returns how many transactions a server at `zxid` is behind the leader, using the leader's zxid from the time it
+    /// was first queried. Returns `None` if there is no leader, or if `zxid` is from an earlier epoch.
     fn lag(&self, zxid: Zxid) -> Option<u64> {
         let target = self.target?;
         let is_comparable = zxid >= target || zxid.epoch() == target.epoch();

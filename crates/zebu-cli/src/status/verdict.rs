@@ -75,8 +75,9 @@ pub(crate) struct Known {
 
 /// Returns the client addresses at which to query the ensemble's members.
 ///
-/// The membership list omits TLS-only ports, and may lack other client ports too. If a member's port is missing or
-/// `only_tls` is set, this function guesses `known.port`. Ensembles usually use the same port on every host.
+/// Some ports have to be guessed, because the membership list omits TLS-only ports and may omit other client ports. If
+/// a member has no listed port, or `only_tls` is set, the guess is the port of another member (`known`), since
+/// ensembles usually use the same port on every host.
 pub(crate) fn likely_clients(
     list: &QuorumConfig,
     sids: impl IntoIterator<Item = Sid>,
@@ -86,8 +87,8 @@ pub(crate) fn likely_clients(
     let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
     let guess = |sid: Sid| {
         let (host_here, known) = (host(sid)?, known?);
-        // Guess the member's client address by assuming that it uses the same port as the `known` server. That is
-        // impossible if both run on one host, so make no guess in that case.
+        // Two servers on the same host cannot share a port, so make no guess if this member runs on the same host as
+        // the member whose port is known.
         let is_taken = known.sid.and_then(host) == Some(host_here);
         (!is_taken).then(|| Server::new(host_here, known.port))
     };
@@ -152,9 +153,8 @@ impl Verdict {
         self.notes.push(text);
     }
 
-    /// Reports that some members were not queried. This counts as a failure, unless the user chose which servers to
-    /// check or `is_excused` is set. Callers set `is_excused` if none of these members has a client port in the
-    /// membership list.
+    /// Reports that some members were not queried. This is normally a problem. It is only a note if the user chose
+    /// which servers to check, or if none of the unqueried members has a listed client port (`is_excused`).
     fn unasked(&mut self, text: String, is_excused: bool) {
         self.is_partial = true;
         match is_excused || self.has_selection {
@@ -163,8 +163,8 @@ impl Verdict {
         }
     }
 
-    /// Checks the servers when no server list is available. Having no list is acceptable only for a single standalone
-    /// server.
+    /// Checks the servers when none of them has reported a membership list. This is a problem unless the only server
+    /// queried is a standalone server.
     fn without_list(&mut self, seen: &[Seen]) {
         for one in seen {
             match &one.served {
@@ -239,8 +239,8 @@ impl Verdict {
         let sids: Vec<Option<Sid>> = (0..seen.len()).map(|index| member_of(list, seen, index)).collect();
         let unasked = || list.members.keys().filter(|sid| !sids.contains(&Some(**sid)));
         let missing = unasked().count();
-        // Unqueried members are not a problem if the server list has no client port for any of them, because such
-        // members can be queried only if the user gives their addresses.
+        // A member without a listed client port can be queried only if the user supplies its address. If all unqueried
+        // members lack a port, do not report them as a problem.
         let has_no_ports = unasked().all(|sid| client_of(list, *sid).is_none());
         let nameless = seen
             .iter()
@@ -335,8 +335,8 @@ impl Verdict {
             if served.zxid >= target || is_other {
                 continue;
             }
-            // A follower's zxid moves to a new epoch only when the epoch's first transaction arrives. Until then, an
-            // older zxid is not a problem.
+            // If the leader's epoch has no transactions yet, the server is not lagging. Followers keep reporting a zxid
+            // from an earlier epoch until they receive the first transaction of the new one.
             if target.counter() == 0 {
                 self.note(format!("epoch {} has no transaction yet", target.epoch()));
                 continue;
@@ -349,8 +349,8 @@ impl Verdict {
         }
         self.notes.dedup();
         let voters = list.participants().count() as u64;
-        // Assume that the leader is a voter, so expect `voters - 1` followers. If the leader is not a voter, a single
-        // missing follower goes unnoticed.
+        // Expect every voter except the leader to be a follower. If the leader is not itself a voter, this count is one
+        // too low, so one missing follower would go unnoticed.
         let expected = voters.saturating_sub(1);
         match leader.monitored.as_ref().map(|monitored| monitored.synced_voters) {
             Ok(Some(synced)) if synced < expected => self.problem(format!(

@@ -62,8 +62,8 @@ impl Word {
             return Err(Failure::of_arguments(text));
         };
         let ask = Ask::without_login(&self.protection, self.timeout)?;
-        // A TLS port that receives a plaintext command either waits for more bytes or closes the connection. Neither
-        // reveals the cause, so add a hint to the error.
+        // If TLS is off, suggest turning it on in error messages. Sending plaintext to a TLS port results in a timeout
+        // or a closed connection, which gives the user no clue about the cause.
         let hint = match ask.protection.tls {
             None => ". A port for TLS needs --trust-store",
             Some(_) => "",
@@ -76,7 +76,7 @@ impl Word {
             };
             Failure::of_server(format!("{server} does not answer {}: {error}{hint}", self.word))
         })?;
-        // Only the answer to `hash` may be empty: the server may not have recorded any digests yet.
+        // An empty response is an error, except for `hash`: the server may not have recorded any digests yet.
         if answer.is_empty() && self.word != "hash" {
             return Err(Failure::of_server(format!(
                 "{server} closed the connection without an answer to {}{hint}",

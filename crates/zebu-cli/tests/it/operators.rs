@@ -27,8 +27,8 @@ struct Operator {
     jaas: &'static str,
 }
 
-/// Returns a loopback address that no other test uses. On 127.0.0.1, an outgoing connection could take the port that
-/// the test picked for a server before that server binds it.
+/// Returns a loopback address that no other test uses. This avoids a race on 127.0.0.1, where an outgoing connection
+/// could take a server's chosen port before the server binds it.
 fn own_address() -> Ipv4Addr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let [_, _, high, low] = std::process::id().to_be_bytes();

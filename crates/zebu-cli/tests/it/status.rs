@@ -185,9 +185,8 @@ fn status_of_one_server_finds_the_whole_ensemble() {
 #[test]
 fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
     let ensemble = Ensemble::start(|_| String::new(), "4lw.commands.whitelist=srvr");
-    // The membership list has no client ports, all servers run on the same host, and none of them reports its id. `zebu
-    // status` therefore cannot tell which server is which member. It only verifies that three servers responded and
-    // that the list has three members.
+    // `zebu status` cannot match servers to ensemble members here: they share a host, have no listed client ports, and
+    // do not report their ids. All it can check is that the number of responding servers equals the number of members.
     let document = ensemble.until(&ensemble.all(), |document| document["ok"] == true);
     assert_eq!(document["list"]["members"].as_array().unwrap().len(), 3, "{document:#}");
     let has_note = |document: &Value, words: &str| {

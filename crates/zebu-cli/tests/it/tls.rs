@@ -183,8 +183,8 @@ fn words_show_the_clients_of_the_port_that_they_are_sent_to() {
         .read_line(&mut created)
         .unwrap();
     assert_eq!(created, "Created /a\n");
-    // Returns the last operation (`lop`) that `cons` reports for the shell's connection. `cons` also lists the
-    // connection of `zebu word` itself, but without `lop`, because that connection has no session.
+    // Returns the shell's last operation, taken from the `lop` field in the output of `cons`. The connection that sends
+    // `cons` is listed too, but cannot match by mistake: it has no session, and therefore no `lop` field.
     let last_operation = |at: &str, options: &[&str]| {
         let output = zebu(&[&["word", "cons", at], options].concat(), &[]);
         let (_, rest) = stdout(&output).split_once(",lop=")?;

@@ -16,8 +16,8 @@ pub(super) type Key = usize;
 /// A connection and its pending requests, in arrival order.
 pub(super) struct Client<C> {
     pub(super) conn: C,
-    /// The newest transaction that this server knew of when it accepted the connection. Any transaction that results
-    /// from a request on this connection has a higher zxid.
+    /// This server's latest zxid when it accepted the connection. A transaction at or below this zxid cannot be the
+    /// result of a request on this connection.
     pub(super) since: Zxid,
     pub(super) queue: VecDeque<Queued>,
 }
@@ -47,12 +47,11 @@ pub(super) struct Clients<C> {
     bound: BTreeMap<SessionId, ConnId>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// The connection that sent each pending `sync` request, oldest first. These requests are waiting for confirmation
-    /// from the leader or, on the leader, from a quorum.
+    /// Connections with a pending `sync` request, one entry per request, oldest first. A learner waits for the leader
+    /// to confirm each request, and a leader waits for a quorum.
     syncs: VecDeque<ConnId>,
-    /// Clients whose next reply is held back until a specific transaction is applied, each with that transaction's
-    /// zxid. A client waits here after a `sync` request, or if writes from its earlier connections are still in flight.
-    /// Sorted by zxid, so that lookups stay fast even when many clients are waiting.
+    /// Clients that are blocked until the given zxid is applied, sorted by zxid for fast lookup. A client is blocked by
+    /// a `sync` request, or by writes that are still in flight from its earlier connections.
     syncs_due: BTreeSet<(Zxid, Key)>,
 }
 
@@ -179,8 +178,8 @@ impl<C: Connection> Clients<C> {
         }
     }
 
-    /// Marks a connection as ready if its first request can be answered without waiting for a transaction. Call this
-    /// function after queuing requests.
+    /// Adds a connection to the ready list if its oldest queued request does not have to wait for a transaction. Call
+    /// this after queuing requests.
     pub(super) fn note_ready(&mut self, key: Key, applied: Zxid) {
         let front = self.get(key).and_then(|client| client.queue.front());
         if front.is_some_and(|front| front.kind.is_ready(applied)) && !self.ready.contains(&key) {
@@ -231,14 +230,13 @@ impl<C: Connection> Clients<C> {
         true
     }
 
-    /// Makes a connection wait until the transaction `due` has been applied. The requests at the front of its queue are
-    /// then answered.
+    /// Schedules a connection's queued requests to be processed once the transaction with zxid `due` has been applied.
     pub(super) fn await_transaction(&mut self, key: Key, due: Zxid) {
         self.syncs_due.insert((due, key));
     }
 
-    /// Removes and returns the next connection whose wait is over. A connection's wait is over once `applied` has
-    /// reached the zxid that was passed to `await_transaction`.
+    /// Removes and returns the next connection that was waiting for a transaction at or below the zxid `applied`. See
+    /// `await_transaction`.
     pub(super) fn next_synced(&mut self, applied: Zxid) -> Option<Key> {
         let (due, _) = self.syncs_due.first()?;
         if *due > applied {

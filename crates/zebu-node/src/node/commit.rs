@@ -53,8 +53,8 @@ pub(super) struct History {
     /// received from a leader, this is `false` until that tree is saved to disk.
     is_from_disk: bool,
     pub(super) digests: Digests,
-    /// The zxid that marks the start of the most recent epoch in which this server had a leader. No transaction has
-    /// this zxid, because its counter is 0, but Java leaders report it to clients as their last zxid.
+    /// The initial zxid (counter 0) of the latest epoch in which this server had a leader. No transaction has this
+    /// zxid, but a client may present it as its last seen zxid, because Java leaders send it to clients.
     pub(super) begun: Zxid,
 }
 
@@ -100,10 +100,11 @@ impl History {
         self.applied = last;
     }
 
-    /// Removes and returns the clients waiting for transactions in flight. Called when the server's role ends.
+    /// Detaches the waiting clients from all in-flight transactions, and returns those clients. Called when the server
+    /// stops leading, following or observing.
     pub(super) fn take_requesters(&mut self) -> impl Iterator<Item = Requester> + '_ {
-        // `last_prepared` may hold the zxid that marks the start of an epoch, which belongs to no transaction. Reset it
-        // to the zxid of the last real transaction.
+        // Reset `last_prepared` to the last actual transaction. It may currently hold the epoch's initial zxid (counter
+        // 0), which is not a transaction.
         let last = self.in_flight.back();
         self.last_prepared = last.map_or(self.applied, |in_flight| in_flight.record.header.zxid);
         self.in_flight
@@ -319,8 +320,8 @@ impl<C: Connection> Node<C> {
         {
             left = left.saturating_sub(changed_nodes(&in_flight.record, replica));
             self.apply(&in_flight, replica, watches, outputs);
-            // Answer syncs before applying the next transaction, which may be a write that the same client sent after
-            // its sync.
+            // Reply to `sync` requests after each transaction, so that a client's later write cannot overtake its
+            // `sync`.
             self.common.answer_syncs(replica, watches, outputs);
         }
     }
@@ -356,9 +357,9 @@ impl<C: Connection> Node<C> {
         if digests.counts(zxid)
             && let Verdict::Different(divergence) = replica.tree.verify(record)
         {
-            // A mismatch means that the tree's digest (checksum) differs from the one recorded in the transaction. If
-            // this server created the transaction, that is a bug. If another server created it, one of the two servers'
-            // trees was already wrong.
+            // The tree's digest (checksum) differs from the one recorded in the transaction. If this server created the
+            // transaction, only a bug can explain that, so panic. Otherwise, record that this server's tree has
+            // diverged from the leader's.
             let is_own = matches!(self.duty, Duty::Deciding(_));
             assert!(!is_own, "the tree is not what was prepared at {}", divergence.zxid);
             digests.diverged(divergence);
@@ -407,9 +408,8 @@ impl<C: Connection> Node<C> {
 }
 
 impl<C: Connection> Common<C> {
-    /// If this transaction deletes the ephemeral nodes of a closing session, returns that session, so that the
-    /// deletions can be written to the audit log. Only a leader or standalone server audits these deletions; in other
-    /// roles, returns `None`.
+    /// If this transaction is part of closing a session, returns that session, so that the deletion of its ephemeral
+    /// nodes can be audited. Only leaders and standalone servers audit these deletions, so other roles get `None`.
     fn ended_session(&self, duty: &Duty<C>, in_flight: &InFlight) -> Option<SessionId> {
         let InFlight { record, requester } = in_flight;
         let session = record.header.session;
@@ -461,7 +461,7 @@ impl<C: Connection> Common<C> {
         match queued.kind {
             PendingKind::Connect { session, read_only } => {
                 let conn = client.conn.clone();
-                // Check that the session is still open: it may have expired before its createSession was applied.
+                // Check that the session is still open. It may have expired while its creation was being committed.
                 let handle = self.clients.sessions.handle(session);
                 match handle.filter(|handle| !handle.is_closing()) {
                     Some(handle) => outputs.established(&conn, handle, &response(handle, read_only.map(|_| false))),

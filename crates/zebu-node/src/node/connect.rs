@@ -39,7 +39,7 @@ impl<C: Connection> Node<C> {
         let is_local = common.clients.local.is_live(request.session);
         let makes_local = common.config.local_sessions && !self.duty.is_alone();
         match &mut self.duty {
-            // Without a leader, no session can be created or confirmed.
+            // Close the connection, because sessions cannot be created or resumed without a leader.
             Duty::Looking => outputs.close(conn, Close::Now),
             Duty::ReadOnly => self.connect_to_read(conn, request, timeout_ms, now, outputs),
             Duty::Deciding(_) | Duty::Learning(_) if is_new && makes_local => {
@@ -97,9 +97,10 @@ impl<C: Connection> Common<C> {
         (session, requester)
     }
 
-    /// Resumes a session on `conn`, and closes the session's previous connection. `read_only` is the optional read-only
-    /// flag for the connect response. Only followers and observers pass `learning`, which tracks the requests that they
-    /// have forwarded to the leader.
+    /// Resumes a session on `conn`, and closes the session's previous connection.
+    ///
+    /// `read_only` is copied into the connect response. On a follower or observer, `learning` tracks the requests that
+    /// were forwarded to the leader. In other roles, it is `None`.
     pub(super) fn resume(
         &mut self,
         conn: &C,
@@ -117,16 +118,16 @@ impl<C: Connection> Common<C> {
         outputs.established(conn, handle, &response(handle, read_only));
     }
 
-    /// Makes requests on a session's new connection wait for any writes still in flight from its earlier connections.
-    /// Returns whether there are such writes.
+    /// Delays a reconnected client's requests until the writes from its earlier connections have completed. Returns
+    /// whether there are any such writes.
     ///
-    /// A client that loses its connection does not know whether its last write took effect, so it checks right after
-    /// reconnecting. Without this wait, the client could look for its lock node just before the node is created. It
-    /// would then create a second lock node and never delete the first.
+    /// This lets the client find out reliably whether its last write succeeded. For example, a client that was creating
+    /// a lock node looks for that node after reconnecting. If the read overtook the create, the client would create a
+    /// second lock node and never delete the first.
     fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
         let due = match learning.filter(|learning| learning.has_left_behind(session)) {
-            // The session's earlier writes may not have reached the leader yet, so send the leader a sync request. The
-            // leader answers the sync only after it has handled those writes.
+            // The session's earlier writes may still be in transit to the leader. Wait for them by sending a `sync`,
+            // which the leader replies to only after it has handled them.
             Some(learning) => {
                 learning.sync(session);
                 self.clients.sync(conn.id());

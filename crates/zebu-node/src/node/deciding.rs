@@ -20,10 +20,10 @@ use crate::container::Sweep;
 use crate::read::Replica;
 use crate::session::Expired;
 
-/// Maximum units of work spent on expiring sessions per call to [`Node::tick`] or [`Node::expire_local`]. Checking one
-/// session or deleting one ephemeral node costs one unit.
+/// Limits the session expiry work in one call to [`Node::tick`] or [`Node::expire_local`]. Checking a session or
+/// deleting an ephemeral node uses one unit of this budget.
 pub(super) const EXPIRY_BUDGET: usize = 4096;
-/// Units of work deducted from `EXPIRY_BUDGET` for closing one expired session, not counting its ephemeral nodes.
+/// Cost of closing one expired session, in units of `EXPIRY_BUDGET`. Deleting its ephemeral nodes costs extra.
 pub(super) const EXPIRY_COST: usize = 15;
 
 /// Maximum number of containers and TTL nodes removed per call to [`Node::tick`]. If more removals are due, the next
@@ -49,7 +49,7 @@ pub(super) struct Leading {
     pub(super) membership: Membership,
     /// The configuration produced by the last reconfiguration. Cleared by `Node::take_reconfig`.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
-    /// Why the last reconfiguration was refused. Cleared by `Node::take_refusal`.
+    /// Why the last reconfiguration was rejected. Cleared by `Node::take_refusal`.
     pub(super) refusal: Option<ReconfigRefusal>,
     /// Number of sync requests from this server's own clients since the last call to `Node::take_new_syncs`.
     pub(super) new_syncs: usize,
@@ -82,7 +82,7 @@ impl Deciding {
 
     /// Records that a session's client is connected to this server.
     pub(super) fn owned_here(&mut self, session: SessionId) {
-        // All sessions on a standalone server belong to that server, so only a leader needs to record the owner.
+        // Only a leader tracks which server owns each session. A standalone server owns them all.
         if let Some(leading) = &mut self.leading {
             leading.owners.insert(session, Owner::Here);
         }
@@ -146,8 +146,8 @@ impl Deciding {
         requester: Option<Requester>,
         now: Now,
     ) {
-        // A closeSession transaction lists the session's ephemeral nodes. If the list were too long, the transaction
-        // could not be read back from the log, so delete some of the nodes first in separate transactions.
+        // A closeSession transaction lists all of the session's ephemeral nodes, which can make it too large to read
+        // back from the log. Delete nodes in separate transactions until the remaining list fits.
         let (tree, history) = (replica.tree(), &mut common.history);
         let ephemerals = self.pending.ephemerals(tree, session);
         let mut bytes: usize = ephemerals.iter().map(|path| path.len() + 4).sum();
@@ -201,15 +201,14 @@ impl Deciding {
 }
 
 impl<C: Connection> Node<C> {
-    /// Expires global sessions and removes container nodes that are due for deletion. Only leaders and standalone
-    /// servers do this. Code that runs a `Node` should call [`Node::expire`] instead, which also expires local
-    /// sessions.
+    /// Expires global sessions and removes container nodes that are due for deletion. Does nothing unless this server
+    /// is a leader or standalone. Most callers should use [`Node::expire`], which also expires local sessions.
     ///
     /// Each call closes a limited number of sessions. If more are due, [`Node::deadline`] returns the current time.
     ///
-    /// A session does not expire while its client is waiting for a reply: the delay is the server's fault, and the
-    /// server may not be reading from the client in the meantime. (In Java ZooKeeper, a hung disk expires the sessions
-    /// of all clients that are writing.)
+    /// A session never expires while its client is waiting for a reply, because the server may have stopped reading
+    /// from that client and so would miss its pings. In Java ZooKeeper, by contrast, a hung disk causes every client
+    /// with a pending write to lose its session.
     pub fn tick(&mut self, replica: &Replica, now: Now) -> Vec<Expired> {
         match &mut self.duty {
             Duty::Deciding(deciding) => deciding.tick(&mut self.common, replica, now),
@@ -217,21 +216,22 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Deletes orphaned ephemeral nodes by closing the nonexistent sessions that own them. Other server implementations
-    /// may leave such nodes in the data directory after a crash. On a standalone server, call this right after creating
-    /// the `Node`.
+    /// Deletes ephemeral nodes whose session no longer exists, by issuing a `closeSession` for each missing session.
+    ///
+    /// Other ZooKeeper implementations may leave such nodes behind after a crash. On a standalone server, call this
+    /// right after creating the `Node`.
     pub fn close_orphans(&mut self, replica: &Replica, now: Now) {
         if let Duty::Deciding(deciding) = &mut self.duty {
             deciding.close_orphans(&mut self.common, replica, now);
         }
     }
 
-    /// Checks, on behalf of a learner, whether a reconnecting client's session still exists. If so, the learner takes
-    /// over the session.
+    /// Handles a learner's request to resume a client's session. Returns whether the session still exists, and if so
+    /// makes the learner its owner.
     ///
-    /// Send the answer only after sending the results of all the session's in-flight transactions
-    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake the result of an earlier request for the
-    /// reply to the client's next request.
+    /// The caller must not reply to the learner until it has sent the results of the session's in-flight transactions
+    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake one of those results for the reply to the
+    /// client's next request.
     ///
     /// Source: `LearnerHandler`, `LeaderZooKeeperServer.checkIfValidGlobalSession`.
     pub fn learner_revalidates(
@@ -268,8 +268,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Returns the number of syncs that this leader's own clients have requested since the last call. Each must be
-    /// completed with [`Node::synced`], in order.
+    /// Returns how many `sync` requests this leader has received from its own clients since the last call. The caller
+    /// must complete them in order, by calling [`Node::synced`] once for each.
     pub fn take_new_syncs(&mut self) -> usize {
         let leading = self.duty.leading();
         leading.map_or(0, |leading| core::mem::take(&mut leading.new_syncs))

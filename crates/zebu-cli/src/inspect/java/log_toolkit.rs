@@ -1,8 +1,8 @@
-//! `zkTxnLogToolkit.sh`: prints a log file, or makes a copy that has corrected checksums or ends at a given zxid.
+//! `zkTxnLogToolkit.sh`: prints a transaction log, or writes a repaired or truncated copy of it.
 //!
-//! This differs from Java ZooKeeper in two ways: no copy remains if the user aborts or `--chop` fails, and a failed
-//! `--chop` exits with code 2. Java ZooKeeper leaves an incomplete copy and exits with 0, so a script could end up
-//! replacing the log with that copy.
+//! If the user aborts a checksum repair or `--chop` fails, this tool deletes the incomplete copy. A failed `--chop`
+//! also exits with code 2. In contrast, the Java tool leaves the incomplete copy behind and exits with 0, so a script
+//! could end up replacing the log with that copy.
 //!
 //! Source: `org.apache.zookeeper.server.persistence.TxnLogToolkit`, `org.apache.zookeeper.server.util.LogChopper`.
 

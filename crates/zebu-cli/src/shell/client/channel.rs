@@ -27,9 +27,10 @@ pub(crate) struct Channel {
 /// Writes to a connection. Only one thread may write at a time.
 pub(crate) struct Sender {
     socket: TcpStream,
-    /// TLS state; `None` on a plaintext connection. The lock is never held during socket I/O, because that could
-    /// deadlock: a blocked write would stall the reading thread, and the server may stop accepting data until its
-    /// replies are read.
+    /// TLS state, shared with the reader thread. `None` on a plaintext connection.
+    ///
+    /// Holding this lock during socket I/O could deadlock: the writer would wait for the server to accept data, the
+    /// server would wait for its replies to be read, and the reader would wait for the lock.
     records: Option<Arc<Mutex<Records>>>,
 }
 

@@ -50,8 +50,10 @@ pub(crate) fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeErr
 }
 
 /// Decodes the reply to a multi request that contains only deletes. Returns the index and error code of the delete that
-/// failed, or `None` if all succeeded. In a failed reply, the operations before the failed one have code 0, and those
-/// after it have `RuntimeInconsistency`.
+/// failed, or `None` if all succeeded.
+///
+/// The failed delete is the first one with a nonzero code: the server reports 0 for the deletes before it, and
+/// `RuntimeInconsistency` for those after it.
 pub(crate) fn deletes(body: &[u8]) -> Result<Option<(usize, i32)>, DecodeError> {
     let mut reader = Reader::new(body);
     let mut failed = None;

@@ -12,7 +12,7 @@ use zebu_proto::{ErrorCode, Xid};
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub(crate) enum ClientError {
-    /// The server refused the request and changed nothing. The meaning of the code depends on the request.
+    /// The server rejected the request and changed nothing. The meaning of the error code depends on the request.
     #[error("the server answered {0}")]
     Refused(ErrorCode),
     /// The server replied with an error code unknown to this client. The server may be running a newer version, or may
@@ -34,7 +34,7 @@ pub(crate) enum ClientError {
     /// The session has expired on the server. Its ephemeral nodes and watches no longer exist.
     #[error("the session has expired")]
     SessionExpired,
-    /// The server refused the credentials that the client resent after reconnecting.
+    /// The server rejected the credentials that the client resent after reconnecting.
     #[error("the server refused the credentials")]
     AuthFailed,
     /// The client could not authenticate: it has no Kerberos ticket for the server, or the server did not prove its own

@@ -36,8 +36,8 @@ use session::{Reply, Session};
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
 ///
-/// A request timeout does not close the connection; unanswered pings do. Pings detect a server that is stuck on a
-/// request as well as a dead one, because the server replies in order and so cannot answer later pings either.
+/// The connection stays open when a request times out, because pings already detect a dead or stuck server. Replies are
+/// sent in order, so a server that is stuck on a request also stops replying to pings, and the client disconnects.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the reply to a `closeSession` request. If no reply arrives, the session is left to expire on
 /// the server.
@@ -118,7 +118,7 @@ impl Client {
     /// Waits for the reply to a request sent with [`Client::submit`].
     ///
     /// # Errors
-    /// If no reply arrives, or the server refused the request.
+    /// If no reply arrives, or the server rejected the request.
     fn wait(&self, ticket: Ticket) -> Result<Vec<u8>, ClientError> {
         accepted(ticket.wait(self.request_timeout())?)
     }
@@ -126,7 +126,7 @@ impl Client {
     /// Waits for the reply to a getChildren2 request sent with [`Client::submit`].
     ///
     /// # Errors
-    /// If no reply arrives, or the server refused the request.
+    /// If no reply arrives, or the server rejected the request.
     pub(crate) fn wait_children(&self, ticket: Ticket) -> Result<Vec<String>, ClientError> {
         Ok(decode::children(&self.wait(ticket)?)?.0)
     }
@@ -149,7 +149,7 @@ impl Client {
     /// only by TTL create modes.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn create(
         &self,
         path: &str,
@@ -181,7 +181,7 @@ impl Client {
     /// Deletes a node if its data version is `version`; −1 matches any version.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
         let path = path.into();
         self.write(&Request::Delete { path, version }).map(|_| ())
@@ -212,7 +212,7 @@ impl Client {
     /// the node.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
         let path = path.into();
         match self.read(&Request::Exists { path, watch }) {
@@ -225,7 +225,7 @@ impl Client {
     /// Returns a node's data and Stat. The data is `None` if it is null.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
         let path = path.into();
         Ok(decode::data(&self.read(&Request::GetData { path, watch })?)?)
@@ -234,7 +234,7 @@ impl Client {
     /// Sets a node's data if its data version is `version`; −1 matches any version.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, ClientError> {
         let path = path.into();
         let body = self.write(&Request::SetData { path, data, version })?;
@@ -244,7 +244,7 @@ impl Client {
     /// Returns a node's ACL and Stat.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
         let path = path.into();
         Ok(decode::acl(&self.read(&Request::GetAcl { path })?)?)
@@ -253,7 +253,7 @@ impl Client {
     /// Sets a node's ACL if its ACL version is `version`; −1 matches any version.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, ClientError> {
         let path = path.into();
         let acl = RequestedAcl::List(AclList::new(acl.to_vec()));
@@ -264,7 +264,7 @@ impl Client {
     /// Returns the unsorted names of a node's children, and the node's Stat.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), ClientError> {
         let path = path.into();
         Ok(decode::children(&self.read(&Request::GetChildren2 { path, watch })?)?)
@@ -273,7 +273,7 @@ impl Client {
     /// Returns the total number of nodes below a node.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn all_children_number(&self, path: &str) -> Result<i32, ClientError> {
         let path = path.into();
         let body = self.read(&Request::GetAllChildrenNumber { path })?;
@@ -293,7 +293,7 @@ impl Client {
     /// Waits until the server has caught up with the leader.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn sync(&self, path: &str) -> Result<(), ClientError> {
         let path = Some(path.into());
         self.read(&Request::Sync { path }).map(|_| ())
@@ -302,17 +302,16 @@ impl Client {
     /// Returns the identities that the server has accepted for this connection, as (scheme, user) pairs.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn identities(&self) -> Result<Vec<(String, String)>, ClientError> {
         Ok(decode::identities(&self.read(&Request::WhoAmI)?)?)
     }
 
-    /// Sends credentials to the server. If it accepts them, the client sends them again on every later connection of
-    /// the session.
+    /// Sends credentials to the server. If they are accepted, the client resends them whenever it reconnects.
     ///
     /// # Errors
-    /// If the server refuses the credentials. The server then closes the connection, and the client does not resend the
-    /// credentials.
+    /// If the server rejects the credentials, in which case it also closes the connection. Rejected credentials are not
+    /// resent.
     pub(crate) fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), ClientError> {
         let request = Request::Auth {
             scheme: scheme.into(),
@@ -326,7 +325,7 @@ impl Client {
     /// Registers a persistent watch.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn add_watch(&self, path: &str, mode: AddWatchMode) -> Result<(), ClientError> {
         let path = path.into();
         let mode = Some(mode);
@@ -338,7 +337,7 @@ impl Client {
     /// If `local` is set, being disconnected is not an error: the watches are then removed from this client only.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn remove_watches(&self, path: &str, kind: WatcherType, local: bool) -> Result<bool, ClientError> {
         let request = Request::RemoveWatches {
             path: path.into(),
@@ -358,7 +357,7 @@ impl Client {
     /// (`members`). Returns the new configuration and the Stat of the configuration node.
     ///
     /// # Errors
-    /// If the server refuses, or there is no connection.
+    /// If the server rejects the request, or there is no connection.
     pub(crate) fn reconfig(
         &self,
         joining: Option<&str>,
@@ -389,7 +388,7 @@ impl Drop for Client {
     }
 }
 
-/// Returns the body of a reply, or an error if the server refused the request.
+/// Returns the body of a reply, or an error if the server rejected the request.
 fn accepted(reply: Reply) -> Result<Vec<u8>, ClientError> {
     if reply.code == 0 {
         Ok(reply.body)

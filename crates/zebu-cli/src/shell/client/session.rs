@@ -63,7 +63,7 @@ pub(crate) struct ClientConfig {
     pub(crate) protection: Protection,
 }
 
-/// An event that the client reports to its user.
+/// An event that the client reports to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     /// The session has changed to this state.
@@ -101,7 +101,7 @@ pub(crate) enum End {
     Closed,
     /// The server has removed the session, or no server was reachable for longer than the session timeout.
     Expired,
-    /// The server refused the client's credentials on a new connection.
+    /// The server rejected the client's credentials on a new connection.
     AuthFailed,
 }
 
@@ -129,7 +129,7 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
-    /// Waits for the reply. A refusal is returned as a reply, not as an error.
+    /// Waits for the reply. Returns `Ok` even if the reply carries an error code.
     ///
     /// # Errors
     /// If the connection is lost before the reply arrives, or no reply arrives within `timeout`.
@@ -171,7 +171,7 @@ struct State {
     /// Number of times the client has tried every server without success.
     failed_rounds: u64,
     last_loss: Loss,
-    /// Why authentication failed, if the cause was something other than the server refusing the credentials.
+    /// Why authentication failed, if the cause was something other than the server rejecting the credentials.
     login_error: Option<String>,
     /// The current connection. Shutting it down interrupts a blocked read or write.
     stream: Option<TcpStream>,
@@ -423,7 +423,7 @@ impl Session {
 
     fn connect_to(&self, server: &Server) -> Result<Connection, AttemptError> {
         let io = |error| Loss::io(server.to_string(), error);
-        // Like the Java client, spend no more than the session timeout trying all the servers.
+        // Like the Java client, give each server an equal share of the session timeout to accept the connection.
         let share = self.config.timeout / u32::try_from(self.config.servers.len()).unwrap_or(u32::MAX);
         let share = share.max(Duration::from_millis(1));
         let tls = self.config.protection.tls.as_deref();

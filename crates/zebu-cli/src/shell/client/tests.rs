@@ -47,7 +47,7 @@ impl FakeServer {
             protection: Protection::default(),
         };
         let client = Client::start(config, move |event| {
-            // Ignore errors: sending fails only if the test does not read events and has dropped the receiver.
+            // Ignore send errors. A test that is not interested in events may have dropped the receiver.
             let _ = sender.lock().unwrap().send(event);
         });
         (client.unwrap(), events)
@@ -168,8 +168,8 @@ fn servers_of_other_protocols_are_recognized() {
     assert!(matches!(error, ClientError::NotConnected(Loss::NoSession)), "{error:?}");
 }
 
-/// Sends one request to a mock server and returns the client's error. The `answer` callback writes the server's reply.
-/// The request is a write, because the client would retry a read.
+/// Sends one request to a mock server, which replies by calling `answer`. Returns the error that the client reports.
+/// Uses a write request so that the client does not retry.
 fn error_of_answer(answer: impl FnOnce(&mut Peer, Xid) + Send + 'static) -> ClientError {
     let server = FakeServer::start(vec![Box::new(|mut peer| {
         peer.welcome(5000);

@@ -224,8 +224,8 @@ fn watch_is_accepted_after_the_arguments_as_before_3_5() {
     }
 }
 
-/// Since ZooKeeper 3.5, zkCli ignores a node version given as the last word, and changes the node regardless of its
-/// version. Without `--zkcli`, this shell must leave the node unchanged.
+/// Since ZooKeeper 3.5, zkCli ignores the version in `delete /a 0` and deletes the node unconditionally. This shell
+/// must do the same with `--zkcli`, and reject the command otherwise.
 #[test]
 fn surplus_words_are_ignored_only_for_scripts_of_zk_cli() {
     for (line, same, remark) in [

@@ -37,8 +37,8 @@ fn connect_goes_to_other_servers_and_another_chroot() {
     );
 }
 
-/// An address that refuses connections: the local end of an open connection. The port is in use, but nothing listens on
-/// it.
+/// Provides an address that always refuses connections. It uses the local port of an outgoing connection, because that
+/// port is reserved but has no listener.
 struct DeadEnd {
     _listener: std::net::TcpListener,
     stream: std::net::TcpStream,
