@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 fn main() {
-    // Rerun this script when the sources change, but not after every commit, which would recompile the crate each time.
+    // Rerun this script when the sources change. Do not watch the Git history, or every commit would trigger a rebuild.
     println!("cargo::rerun-if-changed=src");
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=SOURCE_DATE_EPOCH");
@@ -20,8 +20,8 @@ fn seconds_of(text: Option<String>) -> Option<u64> {
     text?.trim().parse().ok()
 }
 
-/// Returns the date of the current commit, or `None` if git is missing or this is not a checkout. A source archive
-/// unpacked inside another repository does not count as a checkout, because no commit there contains this file.
+/// Returns the date of the current commit, or `None` if Git is unavailable or does not track this file. The second
+/// check avoids using an unrelated commit date when a source archive is unpacked inside another repository.
 fn commit_seconds() -> Option<u64> {
     git(&["log", "-1", "--format=%ct", "--", "build.rs"]).filter(|known| !known.is_empty())?;
     seconds_of(git(&["log", "-1", "--format=%ct"]))

@@ -1,7 +1,7 @@
 //! Maps a client's authenticated name to the id used in ACLs.
 //!
-//! For a Kerberos principal, the mapping rules first produce a short name. Hadoop uses that name as it is. ZooKeeper
-//! appends the principal's host and realm, unless it is configured to omit them.
+//! A Kerberos principal is first reduced to a short name by Hadoop-style `auth_to_local` rules. Unlike Hadoop,
+//! ZooKeeper then appends the principal's host and realm again, unless it is configured to omit them.
 //!
 //! Source: `SaslServerCallbackHandler.handleAuthorizeCallback` and `KerberosName` of Java ZooKeeper.
 
@@ -43,7 +43,7 @@ struct Rewrite {
     /// Template for the string that the rule builds from a principal. `$0` stands for the realm, and `$1` and `$2` for
     /// the first and second name components.
     format: String,
-    /// Pattern that the whole formatted string must match.
+    /// The rule applies only if this pattern matches the entire string built from `format`.
     pattern: Option<Regex>,
     substitution: Option<Substitution>,
 }
@@ -157,8 +157,8 @@ impl Rule {
     }
 }
 
-/// Replaces each `$number` in a format string with `text(number)`. Returns `None` if `text` returns `None` for any of
-/// them.
+/// Replaces each `$N` in a format string with the result of calling `text(N)`. Returns `None` if any call returns
+/// `None`.
 fn expand<'a>(format: &str, text: impl Fn(usize) -> Option<&'a str>) -> Option<String> {
     let mut pieces = format.split('$');
     let mut expanded = pieces.next()?.to_owned();
@@ -170,9 +170,9 @@ fn expand<'a>(format: &str, text: impl Fn(usize) -> Option<&'a str>) -> Option<S
     Some(expanded)
 }
 
-/// Replaces each `$number` in `to` with the text of that regex capture group, like `java.util.regex.Matcher`. After a
-/// `$`, digits are consumed for as long as they form the number of an existing group. A backslash escapes the next
-/// character. Returns `None` if a referenced group does not exist.
+/// Expands the replacement template `to`, like `java.util.regex.Matcher`. `$N` stands for the text of capture group N,
+/// where N is the longest run of digits that is a valid group number. A backslash escapes the next character. Returns
+/// `None` if a referenced group does not exist.
 fn fill<'a>(to: &str, groups: usize, group: impl Fn(usize) -> &'a str) -> Option<String> {
     let mut filled = String::new();
     let mut chars = to.chars().peekable();

@@ -24,7 +24,7 @@ use crate::{SaslError, random};
 
 /// Number of hash iterations that this server requests. This is the minimum in RFC 7677.
 const ITERATIONS: u32 = 4096;
-/// Maximum number of hash iterations that a client accepts, so that a server cannot keep the client busy for long.
+/// Maximum number of hash iterations that a client accepts, so that a malicious server cannot tie up the client's CPU.
 const ITERATIONS_MAX: u32 = 1_000_000;
 /// Maximum message length in bytes, the same as for DIGEST-MD5. The RFC defines no limit.
 const MESSAGE_BYTES_MAX: usize = 4096;
@@ -247,13 +247,13 @@ pub(crate) fn request(user: &str, nonce: String) -> (Vec<u8>, Request) {
     (format!("{HEADER}{bare}").into_bytes(), Request { nonce, bare })
 }
 
-/// Responds to the server's first message. Returns the response and the expected server reply, which proves that the
-/// server knows the password.
+/// Processes the server's first message. Returns the client's response, and the final message that the server must send
+/// to prove that it knows the password.
 pub(crate) fn respond(request: &Request, password: &str, token: &[u8]) -> Result<(Vec<u8>, Expected), SaslError> {
     let message = text(token)?;
     let mut attributes = message.split(',');
-    // The `r=` nonce is missing if the peer is a Java server, which ignores the client's SCRAM token and replies with a
-    // DIGEST-MD5 challenge.
+    // A reply without an `r=` nonce means that the server does not support SCRAM. For example, a Java server ignores
+    // the client's SCRAM token and replies with a DIGEST-MD5 challenge.
     let nonce = attributes
         .next()
         .and_then(|nonce| nonce.strip_prefix("r="))

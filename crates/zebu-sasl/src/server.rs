@@ -17,7 +17,7 @@ const SUPER: &str = "super";
 #[derive(Clone, Debug)]
 pub struct ServerLogin {
     inner: Arc<Inner>,
-    /// Rules that convert client names into ids. Without rules, the id is the client's authenticated name.
+    /// Rules that convert a client's authenticated name into its ACL id. If `None`, the name is used unchanged.
     names: Option<Arc<NameRules>>,
     has_digest_md5: bool,
 }
@@ -67,8 +67,8 @@ impl ServerLogin {
     /// Sets up server-side authentication from a JAAS section, which supplies user passwords, a Kerberos keytab, or
     /// both.
     ///
-    /// `super_password` is the value of the `SASLAuthenticationProvider.superPassword` setting. It overrides the
-    /// password of the user named `super`, but has no effect if the section does not define that user.
+    /// If the section defines a user named `super`, `super_password` overrides that user's password
+    /// (`SASLAuthenticationProvider.superPassword`).
     ///
     /// # Errors
     ///

@@ -86,8 +86,8 @@ fn wrong_users_and_passwords_are_refused() {
 #[test]
 fn clients_can_use_scram_even_if_digest_md5_is_disabled() {
     let server = server(Service::Clients).without_digest_md5();
-    // The client spells the `ä` in `zoë`'s password as `a` plus a combining character, as some keyboards do. The file
-    // spells it as a single character.
+    // The password for `zoë` tests Unicode normalization. The JAAS file has a precomposed `ä`, whereas the client uses
+    // `a` plus a combining character, as some keyboards do.
     for (user, password) in [
         ("bob", "secret"),
         ("zoë", "pa\u{308}\"ss"),

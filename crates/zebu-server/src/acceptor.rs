@@ -105,9 +105,9 @@ impl Acceptor {
 
     /// Moves the listener to another address. Existing connections stay open.
     ///
-    /// The old address is always released, because clients no longer look for this server there and another server may
-    /// need the address. If the new address is in use, the acceptor retries until it is free. (Java ZooKeeper would
-    /// accept no new clients until the next reconfiguration.)
+    /// If the new address is in use, zebu retries until it is free, whereas Java ZooKeeper accepts no new clients until
+    /// the next reconfiguration. The old address is released even while zebu is retrying, because clients no longer use
+    /// it and another server may need it.
     ///
     /// Source: `NIOServerCnxnFactory.reconfigure`.
     async fn move_port(&self, old: tokio::net::TcpListener, mut wanted: Listen) -> tokio::net::TcpListener {
@@ -121,8 +121,8 @@ impl Acceptor {
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }
-                // The old listening socket may be in the way, because a port cannot be bound on the wildcard address
-                // and a specific address at the same time. Close the old socket and retry.
+                // Close the old listening socket and retry. The old socket may have caused the error, because a port
+                // cannot be bound on the wildcard address and on a specific address at the same time.
                 Err(_) if old.take().is_some() => continue,
                 Err(error) if !is_logged => {
                     tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");

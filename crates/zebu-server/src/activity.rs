@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long to wait for the `THREADS` lock when building an activity report. A monitored thread holds this lock only
-/// while it registers itself.
+/// Timeout for locking the thread list when building an activity report. The lock is rarely contended, because each
+/// monitored thread takes it only once, to register itself.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -90,7 +90,7 @@ struct Slot {
     work: AtomicU64,
 }
 
-/// A thread's activity at the moment the table was read.
+/// A snapshot of what one thread is doing.
 #[derive(Debug)]
 pub(crate) struct Busy {
     pub(crate) name: String,

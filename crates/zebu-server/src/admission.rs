@@ -46,8 +46,8 @@ enum OverLimit {
 }
 
 impl Admission {
-    /// Counts a connection. Returns `None` if it would exceed a limit; the connection is then closed immediately, as in
-    /// Java ZooKeeper.
+    /// Counts a new connection toward the connection limits. Returns `None` if a limit would be exceeded. The caller
+    /// then closes the connection immediately, as Java ZooKeeper does.
     pub(crate) fn admit(&self, limits: &Limits, peer: SocketAddr) -> Option<Place> {
         match self.count_in(limits, peer.ip()) {
             Ok(place) => return Some(place),
@@ -123,11 +123,10 @@ impl Descriptors {
         Self::below(limit, user)
     }
 
-    /// Computes how many file descriptors may be in use before the server refuses connections of the kind `user`.
-    /// `limit` is the process's open-file limit.
+    /// Computes how many file descriptors may be in use before the server refuses the given kind of connection (server,
+    /// HTTP or client). `limit` is the process's open-file limit.
     fn below(limit: u64, user: User) -> Self {
-        // If the open-file limit is very low, shrink the reserves so that together they take at most a quarter of the
-        // descriptors.
+        // Reserve at most a quarter of all file descriptors in total, in case the open-file limit is very low.
         let [files, connections] =
             [DESCRIPTORS_OF_FILES, DESCRIPTORS_OF_CONNECTIONS].map(|count| count.min(limit / 12));
         let reserved = match user {
@@ -139,7 +138,7 @@ impl Descriptors {
     }
 
     /// Returns whether too few file descriptors are left to accept this socket. The kernel always assigns the lowest
-    /// free descriptor, so the socket's descriptor number shows that at least that many are in use.
+    /// free descriptor, so if the socket has descriptor N, at least N others are in use.
     pub(crate) fn are_short(&self, socket: &impl AsRawFd) -> bool {
         u64::try_from(socket.as_raw_fd()).is_ok_and(|number| number >= self.max)
     }

@@ -22,9 +22,9 @@ impl Applied {
         }
     }
 
-    /// Returns a number that changes whenever the whole tree is replaced. Call this while holding the lock on the
-    /// replica. A task that releases the lock between steps must compare the number each time, and stop if it has
-    /// changed.
+    /// Returns the tree's generation number, which changes whenever the whole tree is replaced. The caller must hold
+    /// the replica lock. A task that releases the lock between steps must check the generation after relocking, and
+    /// stop if the tree has been replaced.
     pub(crate) fn tree_generation(&self) -> u64 {
         self.tree_generation.load(Ordering::Acquire)
     }

@@ -26,19 +26,19 @@ use crate::shared::Shared;
 use crate::thread::PanicGuard;
 use crate::{handshake, words};
 
-/// Maximum size of a single socket read, in bytes. All connections on a thread share one buffer, because the thread
-/// reads from one connection at a time.
+/// Size of the read buffer, and therefore of the largest socket read, in bytes. All connections on a thread can share
+/// this buffer, because the thread reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
-/// Lower bound on the number of bytes to request in one socket read; enough for a small TLS record. The server reduces
-/// its reads toward this size while buffered requests use a lot of memory.
+/// Minimum buffer size for a socket read, in bytes, which is enough for a small TLS record. Reads can shrink to this
+/// size while the server is short of memory for requests.
 const READ_BYTES_MIN: usize = 1 << 10;
 /// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
 const ROOM_INTERVAL: Duration = Duration::from_millis(50);
-/// After reading at least this many bytes at once, a connection lets other connections run before it reads again. This
-/// limits a client that sends continuously to a few thousand requests per turn.
+/// A connection yields to other connections after any read of at least this many bytes. As a result, even a client that
+/// sends continuously gets only a few thousand requests handled at a time.
 const MUCH_BYTES: usize = 64 << 10;
-/// A connection's input buffer is shrunk when its capacity reaches this multiple of its length. The buffer grows by
-/// doubling, so some spare capacity is normal.
+/// A connection's input buffer is shrunk once its capacity reaches this multiple of its length. The factor is above 2,
+/// because the buffer grows by doubling and so is often half empty.
 const KEPT_SLACK: usize = 4;
 
 thread_local! {
@@ -67,13 +67,13 @@ struct Incoming {
     /// Input buffer: bytes that have been received but not processed yet. It holds an incomplete frame (a
     /// length-prefixed message), or complete frames whose processing is paused.
     kept: Vec<u8>,
-    /// Number of bytes in `kept` that are currently counted toward the memory limits.
+    /// Number of bytes in the input buffer that are currently counted toward the memory limits.
     reported_kept: usize,
     /// The memory reservation for the large request that is currently arriving. `None` if the request is small, or if
     /// only a small part of it has arrived.
     room: Option<Box<Room>>,
-    /// Whether the last read was so large that more data may be waiting. If so, other connections should be served
-    /// first.
+    /// Whether the last read was so large that more data may be waiting. If so, this connection yields before reading
+    /// again, so that it does not starve other connections.
     has_received_much: bool,
 }
 
@@ -156,7 +156,8 @@ impl Client {
                 continue;
             }
             if is_blocked {
-                // The socket may be writable again immediately, but let the other connections on this thread run first.
+                // Yield even if the socket is already writable again, so that the other connections on this thread get
+                // a turn.
                 tokio::task::yield_now().await;
             }
             if let Some(next) = self.wait(is_blocked, flow == Flow::Read).await {
@@ -168,9 +169,9 @@ impl Client {
         }
     }
 
-    /// Waits for one of three events: input arrives (only if `wants_bytes`), the socket becomes writable (only if
-    /// `is_blocked`), or another thread wakes the connection, for example at shutdown. Returns `None` if nothing was
-    /// read.
+    /// Waits until another thread wakes the connection (for example at shutdown) or the socket is ready. If
+    /// `wants_bytes` is set, waits for input and reads it. If `is_blocked` is set, also waits for the socket to become
+    /// writable. Returns `None` if nothing was read.
     async fn wait(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let is_held_back = self.incoming.awaits_room()
             || self.incoming.requests.waits_for_others()
@@ -191,8 +192,8 @@ impl Client {
         }
     }
 
-    /// Like [`Client::wait`], but for a connection that is paused because its client is not reading replies or because
-    /// a server-wide limit has been reached.
+    /// Like [`Client::wait`], but for a paused connection. A connection is paused if its client is not reading replies,
+    /// or if a server-wide limit has been reached.
     async fn wait_held_back(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
         let Self {
             conn,
@@ -268,10 +269,11 @@ impl Client {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, draining).await;
     }
 
-    /// Handles the requests that remain in the socket after a failed write, since one of them may be a closeSession. A
-    /// client may send that request and disconnect without waiting for the reply. If the client leaves watch events
-    /// unread, its operating system resets the connection. Writing then fails, but the server can still read the
-    /// requests that were sent.
+    /// Reads and handles any requests left in the socket after a socket write fails, so that a final `closeSession` is
+    /// not lost.
+    ///
+    /// A client may send `closeSession` and disconnect without reading its pending watch events. The client's kernel
+    /// then resets the connection, which makes the server's writes fail while the request is still readable.
     async fn read_rest(&mut self, mut flow: Flow) {
         let handling = async {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
@@ -288,15 +290,14 @@ impl Client {
                 }
             }
         };
-        // This loop normally ends quickly, because the client has disconnected. However, a write can also fail while
-        // the client is still connected and sending requests. The timeout keeps such a client from being served
-        // forever.
+        // Limit the time spent on the remaining requests. Normally the client has disconnected, so only a few are left.
+        // But if the client is still connected despite the write error, it could keep sending requests forever.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, handling).await;
     }
 
-    /// Waits briefly for the client to close its side. Closing a socket with unread bytes resets the connection, which
-    /// can destroy replies that the client has not read yet. This happens, for example, if a client sends more requests
-    /// after closeSession.
+    /// Waits briefly for the client to close its side, discarding any input, such as requests sent after
+    /// `closeSession`. Closing the socket with unread input would reset the connection, and the client could lose
+    /// replies that it has not read yet.
     async fn linger(&mut self) {
         let read_half = &mut self.read_half;
         let discarding = async { while discard(read_half).await {} };
@@ -393,8 +394,8 @@ impl Incoming {
     /// Publishes how much of an incomplete request has arrived, how much memory is reserved for it, and whether the
     /// connection is waiting for memory. The periodic check for stalled clients reads these values.
     fn note_state(&self, flow: Flow) {
-        // Report the buffered bytes as an incomplete request only if the server is ready to read more. If the server
-        // has paused reading, the delay is not the client's fault.
+        // Report no incomplete request while the server itself has paused reading. Otherwise, the client could be
+        // mistaken for a stalled sender.
         let is_awaited = flow == Flow::Read && !self.awaits_room();
         let unfinished = if is_awaited { self.kept.len() } else { 0 };
         self.conn.unfinished.store(unfinished, Ordering::Relaxed);
@@ -417,8 +418,8 @@ impl Incoming {
         }
     }
 
-    /// Waits until memory has been reserved for the request being received. If this future is dropped, the request
-    /// keeps its place among those waiting for memory.
+    /// Waits until memory has been reserved for the request being received. This is cancel-safe: if the future is
+    /// dropped, the request keeps its place in the queue for memory.
     async fn wait_for_room(&mut self) {
         if let Some(Room::Awaited(reserving)) = self.room.as_deref_mut() {
             let reserved = reserving.await;
@@ -427,9 +428,8 @@ impl Incoming {
         }
     }
 
-    /// Returns the maximum size of the next socket read, in bytes. The limit is lower while buffered requests use a lot
-    /// of memory. In that state, a connection with a memory reservation may read to the end of its current request. A
-    /// connection without a reservation may only fill its buffer to about `PARTIAL_BYTES_MIN`.
+    /// Returns the maximum size of the next socket read, in bytes. While the server is short of memory, a connection
+    /// may buffer only as many bytes as it has reserved, or about `PARTIAL_BYTES_MIN` if it has no reservation.
     fn read_bytes_max(&self) -> usize {
         if !self.shared.limits.is_crowded() {
             return READ_BYTES;
@@ -483,8 +483,8 @@ async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &m
 /// Reads from the socket once, and handles the data.
 async fn read(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
     poll_fn(|context| {
-        // The client may have ended the TLS session in the same packet as its last request. Check the TLS state for
-        // this, because reading from the socket would not reveal it.
+        // First check whether the client has already ended the TLS session. Its close notification may have been read
+        // along with its last request, in which case no more data will arrive on the socket.
         if conn.records.as_ref().is_some_and(|records| records.lock().has_ended()) {
             return Poll::Ready(incoming.lost());
         }
@@ -536,8 +536,8 @@ fn frame_bytes(bytes: &[u8]) -> usize {
         .map_or(0, |len| 4 + u32::from_be_bytes(*len) as usize)
 }
 
-/// Removes the first `used` bytes from the input buffer. Shrinks the buffer if it is mostly empty, because the server's
-/// memory limits count only the buffer's length, not its capacity.
+/// Removes the first `used` bytes from the input buffer, and shrinks the buffer if it is mostly empty. Unused capacity
+/// would otherwise escape the server's memory limits, which count only the buffer's length.
 fn forget_front(kept: &mut Vec<u8>, used: usize) {
     kept.drain(..used);
     if kept.len() <= kept.capacity() / KEPT_SLACK {
@@ -554,7 +554,7 @@ mod tests {
     use crate::stalled_tests::support::{Client, op, until, watch, word};
     use crate::{Config, Server};
 
-    /// Once closed by the node thread (say, on losing the leader), a connection must not handle any late requests.
+    /// After the server closes a connection, for example on losing its leader, late requests must be ignored.
     #[test]
     fn connection_closed_by_the_node_reads_no_more_requests() {
         let dir = tempfile::tempdir().unwrap();
@@ -597,8 +597,8 @@ mod tests {
         server.stop();
     }
 
-    /// If a client closes its session and disconnects with watch events unread, its operating system resets the
-    /// connection. The server must still handle the request to close the session.
+    /// The server must handle a final `closeSession` request even if the connection is reset. A reset occurs when the
+    /// client disconnects without reading its pending watch events.
     #[test]
     fn requests_that_have_arrived_are_handled_after_a_write_has_failed() {
         let dir = tempfile::tempdir().unwrap();

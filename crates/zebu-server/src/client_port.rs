@@ -15,8 +15,8 @@ use crate::listeners::bind;
 use crate::start_error::StartError;
 use crate::words::{self, Word};
 
-/// If loading the data at startup takes longer than this, the server starts turning new connections away. Most servers
-/// load faster, so their clients just wait briefly.
+/// How long new connections are left waiting while the server loads its data at startup. After this time, they are
+/// rejected until loading finishes. Most servers finish sooner, so their clients see only a brief delay.
 const REFUSE_AFTER: Duration = Duration::from_millis(100);
 
 /// How long a new connection may stay open without sending anything while the server loads its data.
@@ -54,10 +54,12 @@ impl ClientPorts {
     }
 
     /// Runs `load`, closing all new connections in the meantime so that clients try another server instead of waiting.
-    /// A standalone server still answers four-letter words, because a failed health check could get the server
+    ///
+    /// A standalone server still responds to four-letter commands, because a failed health check could get the server
     /// restarted before it finishes loading.
     ///
-    /// Source: `ZooKeeperServerMain.runFromConfig`; a member of an ensemble opens the port later (`QuorumPeer.start`).
+    /// Source: `ZooKeeperServerMain.runFromConfig`. In Java, an ensemble member opens its client port only after
+    /// loading (`QuorumPeer.start`).
     pub(crate) fn turn_away_during<T>(&self, config: &Config, load: impl FnOnce() -> T) -> T {
         let is_loaded = AtomicBool::new(false);
         let words = (!config.is_distributed()).then_some(&config.four_letter_words);
@@ -107,10 +109,11 @@ impl ClientPorts {
     }
 }
 
-/// If a four-letter word has arrived on a new connection, answers it. Returns `false` if nothing has arrived yet.
+/// Responds to a four-letter command if one has arrived on a new connection. Returns `false` if nothing has arrived
+/// yet.
 fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
     // Also read any bytes after the four-letter word. Closing a socket that has unread input resets the connection, and
-    // the client could then lose the answer.
+    // the client could then lose the response.
     let mut received = [0; 64];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
     let word = match read {
@@ -118,7 +121,7 @@ fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
         _ => received.first_chunk().and_then(|bytes| Word::from_bytes(*bytes)),
     };
     if let Some(answer) = word.and_then(|word| words::answer_while_loading(word, allowed)) {
-        // The socket is non-blocking, but this write needs no retry: the whole answer fits in a new socket's send
+        // The socket is non-blocking, but this write needs no retry: the whole response fits in a new socket's send
         // buffer.
         let _ = socket.write_all(answer.as_bytes());
     }
@@ -159,8 +162,8 @@ mod tests {
     use super::*;
     use crate::stalled_tests::support::{Client, Handshake, connect, word};
 
-    /// A standalone server must answer health checks while it loads its data. Otherwise, a server with a large tree
-    /// could be restarted again and again before it finishes loading.
+    /// A standalone server must respond to health checks while it loads its data. Otherwise, if the tree is large, a
+    /// supervisor could keep restarting the server before it finishes loading.
     #[test]
     fn words_are_answered_while_a_server_without_an_ensemble_loads_its_data() {
         let dir = tempfile::tempdir().unwrap();

@@ -38,8 +38,8 @@ pub(crate) struct Conn {
     pub(crate) wake: Notify,
     /// Number of requests in flight.
     pub(crate) in_flight: AtomicUsize,
-    /// Whether the connection's task is paused. It waits until all of its own requests have finished (`in_flight`
-    /// reaches zero), or until the total load drops back below a server-wide limit.
+    /// Whether the connection has paused reading, either until its own requests have all finished or until the
+    /// server-wide load drops below a limit.
     pub(crate) is_paused: AtomicBool,
     /// Whether the connection is paused, either until the client has drained more of its pending replies, or to let
     /// other connections run.
@@ -59,14 +59,14 @@ pub(crate) struct Conn {
     /// Whether the last periodic check for stalled clients found that output was pending but the client had read almost
     /// none of it.
     had_stalled: AtomicBool,
-    /// Whether the connection is paused until other connections use less memory for requests or replies.
+    /// Whether the connection is paused until other connections release memory that holds their requests or replies.
     pub(crate) awaits_room: AtomicBool,
     /// Bytes reserved for the large request currently being received.
     pub(crate) reserved: AtomicUsize,
     /// Number of bytes received so far for an incomplete request.
     pub(crate) unfinished: AtomicUsize,
-    /// Number of bytes of the incomplete request that had arrived by the last periodic check for stalled clients. The
-    /// next check uses this number to measure the client's progress.
+    /// How many bytes of the incomplete request had arrived when the server last checked for stalled clients. The next
+    /// check compares against this number to measure progress.
     unfinished_before: AtomicUsize,
     /// Whether the last periodic check found that the client was sending a large request too slowly.
     had_paused: AtomicBool,
@@ -81,8 +81,8 @@ pub(crate) struct Progress {
     pub(crate) has_stalled: bool,
 }
 
-/// Maximum total size of a connection's identities. The size is limited because every request batch sent to the node
-/// thread keeps the identities in memory, and every ACL check scans them.
+/// Maximum total size of a connection's authenticated identities, in bytes. The limit bounds both memory and CPU use,
+/// since every queued batch of requests retains the identities and every ACL check scans them.
 const IDS_BYTES_MAX: usize = 64 << 10;
 /// Approximate per-identity memory overhead in bytes, excluding the strings.
 const ID_BYTES: usize = 64;
@@ -188,7 +188,8 @@ impl Conn {
         }
     }
 
-    /// Calls `visit` for each znode value that a queued reply shares by reference instead of copying.
+    /// Calls `visit` for each znode value that this connection's queued replies hold by reference. Values that were
+    /// copied into a reply are skipped.
     pub(crate) fn each_shared(&self, visit: impl FnMut(&Value)) {
         if self.outbox.each_shared(visit) {
             self.wake.notify_one();

@@ -41,9 +41,9 @@ pub(crate) enum Wanted {
 impl ConnectionThrottle {
     pub(crate) fn new(config: &Config, seed: u64) -> Self {
         let bucket = config.tokens.map(|tokens| {
-            // The throttle is a token bucket. A global session normally costs one token, but with `weight_enabled` it
-            // costs `global_session_weight` tokens. Scale the bucket by that weight, so that it admits the same number
-            // of global sessions either way.
+            // With `weight_enabled`, a global session costs `global_session_weight` tokens instead of one. Scale the
+            // bucket by the same factor, so that enabling weights does not change how many global sessions are
+            // admitted.
             let factor = if config.weight_enabled {
                 u64::from(config.global_session_weight)
             } else {

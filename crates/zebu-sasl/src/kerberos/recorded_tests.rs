@@ -53,7 +53,8 @@ impl Recording {
         Arc::new(Acceptor::new(service, self.keytab.path(), Duration::from_secs(300)).unwrap()).exchange()
     }
 
-    /// Delivers the client's first token `seconds` later than its recorded time, and returns the server's error.
+    /// Replays the client's first token with the server's clock shifted by `seconds` from the time of the recording.
+    /// Returns the server's error.
     fn error_after(&self, seconds: i64) -> KerberosError {
         let shift = Duration::from_secs(seconds.unsigned_abs());
         let now = if seconds < 0 {
@@ -88,8 +89,8 @@ fn recorded_clients_are_recognized() {
                 None => done(),
             };
             let step = exchange.step_at(token, recording.time).unwrap();
-            // The token in which the server proves its identity contains encrypted random bytes, so compare only its
-            // length.
+            // For the server's mutual authentication token, compare only the length, because the token contains random
+            // bytes.
             if let (Step::Challenge(sent), 0x60) = (&step, recording.server.get(index).map_or(0, |token| token[0])) {
                 assert_eq!(sent.len(), recording.server[index].len(), "{name}");
             } else {

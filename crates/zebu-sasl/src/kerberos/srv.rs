@@ -19,10 +19,10 @@ const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Maximum number of name servers to query, as in the C library.
 const NAME_SERVERS_MAX: usize = 3;
 const PORT: u16 = 53;
-/// Timeout for each TCP operation. TCP is used only for replies too large for a datagram.
+/// Timeout for each TCP operation in a DNS query. TCP is used only for replies too large for a datagram.
 const TCP_TIME: Duration = Duration::from_secs(2);
-/// Prefixes of the DNS names that list KDCs for UDP and for TCP. Both are needed, because a KDC that supports only TCP
-/// has no UDP record.
+/// Prefixes of the SRV record names under which DNS lists a realm's KDCs. Both the UDP and the TCP name are queried,
+/// because some KDCs support only TCP.
 const SERVICES: [&str; 2] = ["_kerberos._udp", "_kerberos._tcp"];
 
 /// Returns a realm's KDCs as `host:port`, in the order they should be tried. The list is empty if DNS has no SRV

@@ -27,7 +27,7 @@ pub(super) struct TestKdc {
     /// How far ahead the KDC's clock runs, in seconds.
     pub(super) ahead: i64,
     pub(super) life: Duration,
-    /// Makes the KDC reply "too big" to every datagram.
+    /// Whether the KDC forces clients to use TCP, by replying to every UDP request with a "response too big" error.
     pub(super) needs_tcp: bool,
     pub(super) flags: Vec<usize>,
     pub(super) transited: &'static str,
@@ -38,7 +38,8 @@ pub(super) fn principal(name: &str) -> Principal {
 }
 
 impl TestKdc {
-    /// Creates a KDC that has keys of one encryption type for itself, `bob` and `zookeeper/localhost`.
+    /// Creates a KDC with three principals: the KDC itself, `bob` and `zookeeper/localhost`. All keys have the
+    /// encryption type `kind`.
     pub(super) fn new(kind: EncryptionType) -> Self {
         let names = ["krbtgt/HOME", "bob", "zookeeper/localhost"];
         Self {
@@ -246,7 +247,7 @@ impl TestKdc {
     pub(super) fn start_for_files(self) -> String {
         let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = tcp.local_addr().unwrap();
-        // Binding the UDP socket fails if another socket already uses this port number. Clients then fall back to TCP.
+        // Also listen on the UDP port with the same number. If that port is taken, clients fall back to TCP.
         if let Ok(udp) = UdpSocket::bind(address) {
             let kdc = Arc::new(self.clone());
             thread::spawn(move || {

@@ -72,8 +72,8 @@ fn principal(reader: &mut Reader<'_>) -> Option<Principal> {
     })
 }
 
-/// Reads one credential from a ticket cache. Returns `Some(None)` if zebu cannot use the entry. For example, MIT's
-/// library stores its own settings in the cache as fake credentials.
+/// Reads one credential from a ticket cache. Returns `Some(None)` for an entry that zebu cannot use, such as one of the
+/// fake credentials in which MIT Kerberos stores its settings.
 fn credential(reader: &mut Reader<'_>, is_newest: bool) -> Option<Option<Credential>> {
     let client = principal(reader)?;
     let server = principal(reader)?;

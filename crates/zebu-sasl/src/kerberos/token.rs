@@ -118,7 +118,7 @@ pub(crate) fn unwrap(key: &Key, from: Side, token: &[u8]) -> Result<Vec<u8>, Ker
     if flags & FROM_ACCEPTOR != from.flag() {
         return Err(KerberosError::InvalidToken("it was sent in the other direction"));
     }
-    // The sender may rotate the token's body (message and checksum), so rotate it back. Windows does this to put the
+    // Undo any rotation of the token's body (message and checksum). Windows, for example, rotates the body to put the
     // checksum first.
     let mut body = body.to_vec();
     if !body.is_empty() {

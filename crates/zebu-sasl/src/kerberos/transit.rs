@@ -46,8 +46,8 @@ fn expand(field: &str, previous: &str) -> Option<String> {
     })
 }
 
-/// Returns whether `realm` lies on the path from the `client` realm up to the nearest common ancestor and down to the
-/// `server` realm. Both ends count as part of the path.
+/// Returns whether `realm` lies between the `client` and `server` realms, inclusive, in the realm hierarchy. The path
+/// between two realms runs through their nearest common ancestor.
 fn is_between(realm: &str, client: &str, server: &str) -> bool {
     let is_above = |below: &str| below == realm || below.strip_suffix(realm).is_some_and(|rest| rest.ends_with('.'));
     let common = ancestors(client).find(|ancestor| ancestors(server).any(|other| other == *ancestor));

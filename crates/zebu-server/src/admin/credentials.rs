@@ -69,9 +69,10 @@ fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
     addresses.split(',').next()?.trim().parse().ok()
 }
 
-/// Returns whether the admin port checks certificates at least as strictly as a client port. The admin port uses the
-/// server-to-server TLS settings. If those are laxer, a client could authenticate with a certificate that is revoked or
-/// not meant for clients.
+/// Returns whether the admin port verifies certificates at least as strictly as the client ports do.
+///
+/// The admin port uses the server-to-server TLS settings, so it may accept a certificate that a client port would
+/// reject as revoked or untrusted. Such a certificate must not authenticate a client.
 ///
 /// Source: `X509AuthenticationProvider.handleAuthentication`, which checks the certificate again with the settings for
 /// clients.

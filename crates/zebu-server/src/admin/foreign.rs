@@ -31,8 +31,8 @@ pub(super) fn is_foreign(headers: &HeaderMap) -> bool {
 /// Detects DNS rebinding: returns whether the request's `Host` header contains a name that is not known to refer to
 /// this machine.
 ///
-/// `address` is either the admin port's address or the client's. If it is not a loopback address, the check is skipped
-/// and the result is `false`.
+/// The check applies only to local connections, so it returns `false` unless `address` is a loopback address. Callers
+/// pass either the listening address or the client's address.
 pub(super) fn has_foreign_host(headers: &HeaderMap, address: SocketAddr) -> bool {
     if !address.ip().to_canonical().is_loopback() {
         return false;

@@ -1,7 +1,7 @@
-//! Answers the liveness, startup and readiness probes.
+//! Handles the liveness, startup and readiness probes.
 //!
-//! A probe never waits for another thread to do any work, so it gets a correct answer even if the server is stuck. The
-//! only lock that a probe takes has a short timeout.
+//! The handlers respond correctly even if the server is stuck, because they never delegate work to another thread. They
+//! take only one lock, with a short timeout.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -16,20 +16,20 @@ use crate::shared::{ServerRole, Shared};
 /// A write to the transaction log is considered stuck if it takes longer than this, in milliseconds.
 const STUCK_MS: u64 = 5000;
 
-/// Answers `/livez`. The server is alive if the process responds and the node thread, which processes all writes, is
+/// Handles `/livez`. The server is alive if the process responds and the node thread, which processes all writes, is
 /// still running.
 pub(super) fn live(server: Option<&Arc<Shared>>) -> Response {
     let has_ended = server.is_some_and(|shared| shared.has_node_ended());
     report("live", has_ended.then(|| "the server has ended".to_owned()))
 }
 
-/// Answers `/startupz`: the server has started if its data is loaded and its ports are open. A server that is waiting for
-/// a quorum counts as started, since a restart would not help.
+/// Handles `/startupz`. The probe succeeds once the server has loaded its data and opened its ports. A quorum is not
+/// required, because a failed probe triggers a restart, which would not help to form one.
 pub(super) fn started(server: Option<&Arc<Shared>>) -> Response {
     report("started", server.is_none().then(loading))
 }
 
-/// Answers `/readyz`: the server is ready if it has a quorum, is serving clients, has caught up with its leader, and
+/// Handles `/readyz`. The server is ready if it has a quorum, is serving clients, has caught up with its leader, and
 /// has a working disk.
 ///
 /// A server with a nearly full disk still counts as ready, because it can serve reads. The response then warns that
@@ -74,8 +74,8 @@ fn has_quorum(shared: &Shared) -> bool {
     shared.config.ensemble.oracle_path.is_some() || shared.leader_stats.has_quorum.load(Ordering::Relaxed)
 }
 
-/// Builds the response to a health probe. `reasons` lists why the server is not in `state`, such as "live". The HTTP
-/// status is 200 if the list is empty; otherwise it is 503, and the body contains the reasons.
+/// Builds the response to a health probe. `state` names the condition being probed, such as "live". The HTTP status is
+/// 200 if `reasons` is empty. Otherwise, the status is 503 and the body lists the reasons for the failure.
 fn report(state: &str, reasons: impl IntoIterator<Item = String>) -> Response {
     answer(state, reasons, None)
 }

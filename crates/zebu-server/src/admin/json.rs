@@ -115,8 +115,8 @@ fn write_text(text: &str, f: &mut Formatter<'_>) -> fmt::Result {
             '\t' => f.write_str("\\t"),
             '\u{8}' => f.write_str("\\b"),
             '\u{c}' => f.write_str("\\f"),
-            // Java ZooKeeper escapes only control characters below U+0020. Escape the remaining ones too, because
-            // terminals or scripts give them a special meaning.
+            // Escape all control characters and Unicode line separators, because they can have a special meaning to
+            // terminals and scripts. Java ZooKeeper escapes only the characters below U+0020.
             c if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') => write!(f, "\\u{:04X}", u32::from(c)),
             c => f.write_char(c),
         }?;

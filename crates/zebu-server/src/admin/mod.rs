@@ -138,8 +138,8 @@ fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
     })
 }
 
-/// Returns the port numbers that this server needs for clients, metrics and other servers. The admin server is not
-/// allowed to use any of them: it starts first, so the other listener would fail to bind.
+/// Returns the ports on which this server will listen for clients, metrics scrapers and other servers. The admin server
+/// must not use these ports. It binds first, so a conflict would prevent a more important listener from starting.
 fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
     let metrics = [config.metrics.http, config.metrics.https].into_iter();
     let metrics = metrics.filter(|_| config.metrics.is_enabled);
@@ -163,7 +163,7 @@ fn without_secrets(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut hides_next = false;
     for line in text.lines() {
-        // A commented-out line may contain a secret too.
+        // Strip comment markers before reading the key, because a commented-out line may contain a secret too.
         let start = line.trim_start_matches([' ', '\t', '\u{c}', '#', '!']);
         let key = start.split(['=', ':', ' ', '\t', '\u{c}']).next().unwrap_or_default();
         // Treat any key that contains a backslash as secret. With escape sequences, the key of a secret setting can be
@@ -265,7 +265,7 @@ impl Admin {
         }
     }
 
-    /// Answers a request for the web console. Other websites may link to the console's pages, but must not access its
+    /// Handles a request for the web console. Other websites may link to the console's pages, but must not access its
     /// data endpoints.
     async fn show_console(&self, request: Request) -> Response {
         let is_data = request.path.starts_with("/console/data/");
@@ -332,8 +332,8 @@ mod tests {
         assert_eq!(without_secrets(text), shown);
     }
 
-    /// A failed TLS handshake must be logged with its cause. Instead of capturing the log, the test looks in
-    /// `client_faults`, where the server remembers logged errors to avoid repeating them.
+    /// A failed TLS handshake must be logged with its cause. The server records each logged error in `client_faults` to
+    /// suppress duplicates, so the test checks that record instead of capturing the log.
     #[test]
     fn failed_handshake_is_logged_with_its_cause() {
         let dir = tempfile::tempdir().unwrap();
@@ -392,7 +392,8 @@ mod tests {
         }
     }
 
-    /// On many machines, `localhost` resolves to `::1` first, but probes use `127.0.0.1`.
+    /// With the address `localhost`, the admin server must listen on `127.0.0.1`, where health probes connect, even if
+    /// the name resolves to `::1` first.
     #[test]
     fn localhost_is_the_ipv4_address() {
         let listen = listen_at("localhost", 8080).unwrap();

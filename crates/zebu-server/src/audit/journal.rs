@@ -1,7 +1,7 @@
-//! Passes client requests and their results from the node thread to the audit thread.
+//! Passes client requests and their results to the audit thread.
 //!
-//! The node thread is the bottleneck for write throughput. It therefore passes requests on without examining them, and
-//! leaves the rest to the audit thread.
+//! The node thread processes all writes and so limits write throughput. To keep that thread fast, it only queues the
+//! raw requests, and the audit thread decodes and formats them.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 /// How long the audit thread sleeps after draining the queue, unless many new entries arrive. This keeps wakeups rare
 /// without delaying the audit log much.
 const PAUSE: Duration = Duration::from_millis(20);
-/// If this many bytes of entries are queued while the audit thread sleeps for `PAUSE`, the thread is woken early.
+/// Queue size, in bytes, at which the audit thread is woken early instead of sleeping for the full `PAUSE`.
 const PAUSE_BYTES_MAX: usize = 1 << 20;
 
 /// Collects entries on the node thread.
@@ -37,8 +37,8 @@ pub(crate) struct Journal {
 pub(super) struct Entries {
     /// Timestamp shown in the audit log for these entries.
     pub(super) at: WallMillis,
-    /// Batches of client requests. Each batch is paired with the length that `events` had when the batch was handled,
-    /// so that requests and events can be replayed in their original order.
+    /// Batches of client requests. Each batch is stored with the number of events that preceded it, so that the audit
+    /// thread can process requests and events in their original order.
     pub(super) requests: Vec<(usize, ClientRequests)>,
     pub(super) events: Vec<Event>,
     changes: Vec<Change>,
@@ -56,8 +56,8 @@ pub(super) struct Event {
 }
 
 pub(super) enum Kind {
-    /// A transaction was applied. The journal also stores the paths that the transaction changed, except for a plain
-    /// setData, delete or setAcl. For those, the audit log takes the path from the client's request.
+    /// A transaction was applied. The journal normally stores the changed paths with this event. It omits the path for
+    /// a single `setData`, `delete` or `setAcl`, because the client's request already contains that path.
     Applied(Applied),
     /// A request was refused without a transaction.
     Refused(Xid),

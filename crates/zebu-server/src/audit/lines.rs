@@ -40,8 +40,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
-    /// This client's last successful operation, such as `setData`. Clients often repeat an operation, so `success`
-    /// caches the fixed part of the log line until the operation changes.
+    /// This client's last successful operation, such as `setData`. The `success` field caches the fixed part of that
+    /// operation's log line, because clients often repeat an operation.
     operation: &'static str,
     success: Vec<u8>,
 }
@@ -86,7 +86,7 @@ impl Lines {
         self.text.extend_from_slice(SUCCESS.as_bytes());
     }
 
-    /// Adds a line for a refused change. `target` is `None` if the request does not name a node.
+    /// Adds an audit line for a rejected write. `target` is `None` if the request does not name a node.
     pub(super) fn failure(&mut self, client: &Client, operation: &str, target: Option<&[u8]>) {
         self.begin(ERROR);
         self.text.extend_from_slice(&client.fields);
@@ -261,14 +261,14 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// Returns whether a value is all printable ASCII and so needs no escaping. Nearly all values are, so the check
-/// processes eight bytes at a time.
+/// Returns whether a value is all printable ASCII and so needs no escaping. Checks eight bytes at a time, because
+/// nearly every value is printable and must be scanned to the end.
 fn is_printable_ascii(value: &[u8]) -> bool {
     const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // Each of the three terms below sets the high bit of one kind of unprintable byte. In `word` itself, non-ASCII
-    // bytes have that bit set. Adding 1 sets the bit for 0x7f. Subtracting 0x20 sets the bit for bytes below 0x20.
-    // Printable bytes never carry or borrow into the next byte, so there are no false positives.
+    // Sets the high bit of each unprintable byte in an 8-byte word. Non-ASCII bytes already have that bit set, adding 1
+    // sets it for 0x7f, and subtracting 0x20 sets it for bytes below 0x20. A fully printable word is never flagged,
+    // because printable bytes cause no carry or borrow.
     let wrong_bits = |word: &[u8; 8]| {
         let word = u64::from_ne_bytes(*word);
         word | word.wrapping_add(ONES) | word.wrapping_sub(ONES * u64::from(b' '))

@@ -63,14 +63,15 @@ impl Drop for AuditThreads {
     fn drop(&mut self) {
         self.log.end();
         for thread in self.threads.drain(..) {
-            // Ignore a panic in the thread: the panic has already stopped the server.
+            // Ignore the result. `join` fails only if the thread panicked, and a panic would already have stopped the
+            // server.
             let _ = thread.join();
         }
     }
 }
 
-/// The receiving end of the queue that feeds the audit thread. Dropping it closes the queue. Otherwise, if the audit
-/// thread panicked, the thread that adds entries would wait forever for free space.
+/// The receiving end of the audit thread's queue. Dropping it closes the queue, so that the producer does not block
+/// forever on a full queue if the audit thread panics.
 struct Receiver(Arc<AuditLog>);
 
 impl Drop for Receiver {

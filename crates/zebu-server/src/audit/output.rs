@@ -66,8 +66,8 @@ impl Output {
     }
 }
 
-/// Returns how many bytes of `text` to write in one call: the first `TEXT_BYTES`, extended to the end of a line. If
-/// `text` is shorter, returns its whole length.
+/// Returns the length of the next chunk of `text` to write. A chunk ends at the first line break after `TEXT_BYTES`
+/// bytes, or at the end of `text`.
 fn first_lines(text: &[u8]) -> usize {
     let mut rest = text.iter().skip(TEXT_BYTES);
     rest.position(|byte| *byte == b'\n')

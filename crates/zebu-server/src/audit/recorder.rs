@@ -16,8 +16,8 @@ use super::journal::{Applied, Entries, Kind};
 use super::lines::{Client, Lines, Target};
 use super::session::{Asked, Session};
 
-/// The recorder drops a session's state after this many milliseconds without a write. This includes pending requests,
-/// which could otherwise stay forever: the last requests on a closed connection may never get a result.
+/// The recorder drops a session's state, including any pending requests, after this many milliseconds without a write.
+/// Without a timeout, memory would leak, because the last requests on a closed connection may never get a result.
 const KEPT_MS: u64 = 10 * 60 * 1000;
 /// If the recorder is tracking more sessions than this, it drops a session's state as soon as the session has no
 /// requests in flight.
@@ -117,8 +117,8 @@ impl Recorder {
         }
     }
 
-    /// Removes the oldest pending request of session `id` for which `is_it` returns `true`. Calls `write` to produce
-    /// the audit lines for that request.
+    /// Removes the session's oldest pending request that matches the predicate, and calls `write` to produce the
+    /// request's audit lines.
     fn finish(
         &mut self,
         id: SessionId,
@@ -466,13 +466,13 @@ mod tests {
         assert!(bench.recorder.sessions.is_empty());
         ask(&mut bench, &ids(&[]), &[read, delete(2, "/a"), delete(3, "/b")]);
         bench.journal.refused(SESSION, Xid(1));
-        // A deletion that matches no client request must not be logged as the client's. Xid 0 simulates the server
-        // itself deleting one of the session's ephemeral nodes.
+        // The audit log must not attribute a deletion to a client that did not request it. Simulate the server deleting
+        // one of the session's ephemeral nodes, which uses xid 0.
         apply(&mut bench, 0, deleted("/a"));
         apply_as(&mut bench, 2, OpCode::SetAcl, deleted("/a"), &Outcome::Done);
         assert!(lines(&mut bench).is_empty());
-        // Requests 2 and 3 are both still pending. The server answers requests in order, so once request 3 has a
-        // result, the recorder stops waiting for request 2. The late refusal of request 2 must not produce a line.
+        // The deletes of `/a` and `/b` are both pending. Requests complete in order, so when the delete of `/b`
+        // succeeds, the recorder discards the earlier delete of `/a`. A late error for `/a` must then not be logged.
         apply(&mut bench, 3, deleted("/b"));
         refuse(&mut bench, 2);
         assert_eq!(

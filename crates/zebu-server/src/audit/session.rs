@@ -23,11 +23,11 @@ pub(super) struct Session {
     /// Preformatted audit log text for all pending requests, concatenated in request order. A request's text consists
     /// of the znode's path and, where applicable, the create mode or ACL.
     targets: Vec<u8>,
-    /// The position of the last finished request's log text within the `targets` buffer. All text before this range is
-    /// no longer needed.
+    /// Range in the `targets` buffer that holds the log text of the most recently finished request. All text before
+    /// this range is no longer needed.
     target: Range<usize>,
-    /// The client's details for the audit log, with the identities that it had when it sent the last finished request.
-    /// These may be older than `ids`, because each request must be logged with the identities that it was sent with.
+    /// The client's audit log fields, as of the most recently finished request. Each request is logged with the
+    /// identities that the client had when sending it, so these fields may lag behind `ids`.
     client: Client,
 }
 
@@ -54,8 +54,8 @@ struct More {
 }
 
 impl Asked {
-    /// Returns whether the request contains the exact path of the node that it changes. This is not the case for a
-    /// sequential node, for example, because the server appends a number to the requested path.
+    /// Returns whether the request contains the exact path of the node that it changes. For example, a sequential
+    /// create does not, because the server appends a number to the requested path.
     pub(super) fn has_final_path(&self) -> bool {
         self.has_path && !self.mode.is_some_and(CreateMode::is_sequential)
     }
@@ -110,9 +110,11 @@ impl Session {
         });
     }
 
-    /// Removes the oldest pending request that matches the predicate, and calls `write` to log it. Any requests ahead
-    /// of it in the queue are discarded, because they will never be answered. `write` receives the client, the request
-    /// and the request's preformatted log text. The client has the identities that it had when it sent the request.
+    /// Removes the oldest pending request that matches the predicate, and calls `write` to log it. Requests complete in
+    /// order, so any older requests will never get a result and are discarded.
+    ///
+    /// `write` receives the client's identities at the time of the request, the request itself, and the request's
+    /// preformatted log text.
     pub(super) fn finish(&mut self, is_it: impl Fn(&Asked) -> bool, write: impl FnOnce(&mut Client, &Asked, &[u8])) {
         let is_first = self.requests.front().is_some_and(&is_it);
         if !is_first {
@@ -138,8 +140,8 @@ impl Session {
         Some(asked)
     }
 
-    /// Removes the text of finished requests from the `targets` buffer. While other requests are pending, does so only
-    /// if that frees a large part of the buffer, because their text has to be copied to the front.
+    /// Removes the log text of finished requests from the `targets` buffer. The text of any pending requests must then
+    /// be moved to the front, so in that case the cleanup waits until it frees at least half of the buffer.
     fn release_targets(&mut self) {
         let done = self.target.end;
         if self.requests.is_empty() {

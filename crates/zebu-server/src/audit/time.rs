@@ -33,7 +33,7 @@ impl TimeText {
         let time = self
             .zone
             .to_datetime(Timestamp::from_millisecond(at.0).unwrap_or_default());
-        // The text always fits, because a `Timestamp` year has at most four digits.
+        // Ignore the result: the text always fits in the buffer, because a `Timestamp` year has at most four digits.
         let _ = write!(&mut self.text[..], "{}", time.strftime("%Y-%m-%d %H:%M:%S,%3f"));
     }
 

@@ -64,7 +64,7 @@ impl Key {
     fn about(&self) -> Option<&'static About> {
         let find = |table: &'static [About], name: &str| table.iter().find(|about| about.name == name);
         find(ABOUT, self.name).or_else(|| {
-            // `ssl.X`, `ssl.quorum.X` and `metricsProvider.ssl.X` have the same meaning, but for different ports.
+            // Strip the prefix, because `ssl.X`, `ssl.quorum.X` and `metricsProvider.ssl.X` share one description.
             let (_, name) = self.name.split_once("ssl.")?;
             find(ABOUT_TLS, name.strip_prefix("quorum.").unwrap_or(name))
         })

@@ -13,9 +13,9 @@ impl Set {
     /// Parses the value of `setting` and stores it in `draft`, the configuration being built. Returns the effective
     /// value as a string, or `None` if the value is invalid and the default is used instead.
     ///
-    /// Java ZooKeeper reads settings in two ways. `QuorumPeerConfig` parses a few keys itself, and refuses to start if
-    /// their value is invalid. All other settings are system properties. If such a property has an invalid value, Java
-    /// uses the default.
+    /// Invalid values are mostly handled as in Java ZooKeeper. They prevent startup for the few keys that Java's
+    /// `QuorumPeerConfig` parses itself. Java reads all other settings as system properties, for which an invalid value
+    /// falls back to the default.
     pub(super) fn apply(&self, draft: &mut Draft, setting: &Setting) -> Result<Option<String>, ConfigError> {
         let allowed = match self.set(draft, setting) {
             Ok(in_force) => return Ok(Some(in_force)),
@@ -152,7 +152,7 @@ impl Set {
 }
 
 impl Draft {
-    /// Adds a notice that the configured value is invalid and that the server uses `used` instead.
+    /// Adds a notice that an invalid value has been replaced. The `used` argument is the replacement value.
     pub(super) fn correct(&mut self, setting: &Setting, used: &dyn ToString, why: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,

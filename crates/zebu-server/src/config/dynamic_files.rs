@@ -36,8 +36,8 @@ use super::replace::{beside, remove, replace};
 use super::server::Config;
 use super::text::{Text, editable};
 
-/// Name of an entry in the `.dynamic.kept` file. The entry holds a copy of the member list from `zoo.cfg`, so that the
-/// server can detect later edits to that list.
+/// Key under which the `.dynamic.kept` file stores a copy of the member list in `zoo.cfg`. The copy lets the server
+/// detect whether an operator has since edited the list in `zoo.cfg`.
 pub(super) const REPLACED: &str = "replaced";
 
 /// Returns a path in the data directory: the configuration file's name with `suffix` appended.
@@ -65,13 +65,13 @@ pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
     let ensemble = &config.ensemble;
     if ensemble.reconfig_enabled && ensemble.dynamic_config_file.is_none() {
         match back_up(config_file) {
-            // The location is read-only, so the server will never modify `zoo.cfg` and needs no backup.
+            // Skip the backup if the directory is read-only, because the server cannot modify `zoo.cfg` there either.
             Err(error) if is_read_only(&error) => {}
             result => result?,
         }
     }
-    // Write the proposed member list again, even if it was just read from the same file. The previous server process
-    // may have died before syncing that file to disk, and all transactions logged from now on depend on the list.
+    // Rewrite the proposed member list to make sure that it is durable, because new transactions will depend on it.
+    // Even if the file already exists, the previous server process may have died before syncing it to disk.
     match &ensemble.last_seen {
         Some(last_seen) => write_next(config_file, &config.data_dir, last_seen),
         None => Ok(()),
@@ -137,12 +137,12 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     }
 }
 
-/// Returns the copy of `zoo.cfg`'s member list that is stored in `kept`, the `.dynamic.kept` file. Returns `None` if
-/// that file is unreadable, or was saved for a membership version other than `version`.
+/// Reads the `.dynamic.kept` file, and returns its earlier copy of the member list in `zoo.cfg`. Returns `None` if the
+/// file is unreadable, or if its membership version is not `version`.
 ///
-/// The caller compares the result with the current `zoo.cfg` to detect a manual edit. For example, an operator changes
-/// the list from A to B and restarts one server. The other servers still use A, so the restarted server receives A from
-/// them and saves it again. That must not undo the edit: B should take effect once no running member uses A.
+/// If the result differs from the list now in `zoo.cfg`, an operator has edited `zoo.cfg`. Such an edit must survive a
+/// rolling restart, during which each restarted server receives the old list from its peers and saves it again. The
+/// edit should take effect once no running member uses the old list.
 fn replaced_by(kept: &Path, version: ConfigVersion) -> Option<String> {
     let (text, _) = properties::decode(fs::read(kept).ok()?);
     let pairs = properties::parse(&text).ok()?;
@@ -201,10 +201,11 @@ struct Moved<'a> {
 }
 
 impl Moved<'_> {
-    /// Removes the member list from `zoo.cfg`, along with any client addresses that the list already specifies, and
-    /// adds the path of the new file. All other lines are unchanged.
+    /// Returns the contents of `zoo.cfg` with the member list replaced by the path of the new dynamic configuration
+    /// file. Also removes any client address settings that duplicate the member list.
     ///
-    /// Java ZooKeeper removes all keys that begin with `clientPort`, including `clientPortListenBacklog`.
+    /// All other lines are kept, including `clientPortListenBacklog`. Java ZooKeeper loses that setting, because it
+    /// removes every key that begins with `clientPort`.
     fn edit(&self, bytes: &[u8]) -> Result<Vec<u8>, BadEscape> {
         let pairs = properties::parse(&Text::decode(bytes.to_vec()).whole())?;
         let listed_in = last(&pairs, "dynamicConfigFile").map(Path::new);
@@ -261,8 +262,8 @@ mod tests {
             fs::write(self.file(), text).unwrap();
         }
 
-        /// Loads `zoo.cfg` without checking that the files needed for TLS are configured. Returns the configuration and
-        /// the text of all `ClientPortMoved` notices.
+        /// Loads `zoo.cfg`, skipping the check for missing TLS key stores. Returns the configuration and the text of
+        /// all `ClientPortMoved` notices.
         fn load(&self) -> (Config, Vec<String>) {
             let (draft, _) = reading::read(Some(&self.file()), &SystemProperties::default()).unwrap();
             let is_special = |notice: &&Notice| matches!(notice.kind, NoticeKind::ClientPortMoved { .. });
@@ -295,8 +296,8 @@ mod tests {
         assert_ne!(which(), before, "it is another file");
     }
 
-    /// A line that is not valid UTF-8 is decoded as ISO 8859-1. Rewriting the file after a membership change must not
-    /// alter such lines.
+    /// Rewriting `zoo.cfg` after a membership change must preserve lines encoded in ISO 8859-1 byte for byte, even
+    /// though they are not valid UTF-8.
     #[test]
     fn file_in_latin_1_keeps_its_directory_name_after_a_reconfiguration() {
         let dir = tempfile::tempdir().unwrap();
@@ -390,7 +391,7 @@ mod tests {
     }
 
     /// A server must keep its TLS client address after a membership change, even though the new member list omits it.
-    /// Lists that servers exchange never contain these addresses, because Java servers reject them.
+    /// Servers never send each other TLS client addresses, because a Java server would reject such a list.
     #[test]
     fn port_for_tls_clients_is_the_same_after_the_list_has_moved() {
         let at = |host: Option<[u8; 4]>, port| {
@@ -440,7 +441,8 @@ mod tests {
                 assert_eq!((second.client, second.secure_client), (first.client, expected), "{own}");
                 assert_eq!(second.ensemble.membership.version.0, 0x1b);
 
-                // While the server is still running, an operator changes the port in preparation for a restart.
+                // An operator edits the TLS port in `zoo.cfg` while the server is running. The next membership change
+                // must not overwrite that edit.
                 let text = fs::read_to_string(home.file()).unwrap();
                 fs::write(home.file(), text.replace("Port=2281", "Port=2291")).unwrap();
                 write_committed(&home.file(), &kept, &heard("1c"), Sid(1)).unwrap();
@@ -511,11 +513,11 @@ mod tests {
         }
         assert_eq!(version(start(old)), 0x1a, "the edit was taken back");
 
-        // If the operator edits `zoo.cfg` and the ensemble then commits a new membership version, the new version wins.
+        // A member list that the ensemble commits after the operator has edited `zoo.cfg` overrides the edit.
         receive(&start(new), old, "1b");
         assert_eq!(version(start(new)), 0x1b);
-        // The operator now reverts `zoo.cfg` to `old`, the member list that the ensemble already uses. There is no
-        // change left to apply, so the server keeps its saved list and that list's version number.
+        // The operator now undoes the edit, so that `zoo.cfg` matches the member list that the ensemble uses. The
+        // server must keep its saved list, including the version number.
         receive(&start(old), old, "1b");
         assert_eq!(version(start(old)), 0x1b);
     }

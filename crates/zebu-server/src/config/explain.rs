@@ -19,20 +19,20 @@ use super::system::SystemProperties;
 use super::table::{self, Found, Key, Meaning, PropertyName};
 use super::text::TextFile;
 
-/// A configuration in which each setting is explained. Contains no passwords or other secrets, and no string contains a
-/// line break.
+/// An annotated configuration. It contains no passwords or other secrets, and none of its strings contain line breaks.
 #[derive(Debug)]
 pub struct Explanation {
-    /// All settings that a server reads at startup: from `zoo.cfg`, the separate member list file, `myid`, the shell
-    /// files, environment variables and arguments.
+    /// All settings that a server reads at startup. They come from `zoo.cfg`, the dynamic configuration file, `myid`,
+    /// scripts such as `java.env`, environment variables and command-line arguments.
     pub settings: Vec<ExplainedSetting>,
     /// Notices that do not belong to a single setting.
     pub notices: Vec<Notice>,
-    /// One sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
+    /// Messages about defaults that differ from Java ZooKeeper's. Settings that the user has set explicitly are
+    /// omitted.
     pub defaults_of_java: Vec<String>,
-    /// The errors that would prevent a server from starting. Every invalid value gets its own error. If all values are
-    /// valid, the list holds at most one error: the first other problem found, such as a missing or contradictory
-    /// setting.
+    /// The errors that would prevent a server from starting, one for each invalid value. Other problems, such as
+    /// missing or contradictory settings, are checked only if all values are valid, and only the first such problem is
+    /// reported.
     pub errors: Vec<ConfigError>,
     /// The configuration, if there are no errors.
     pub config: Option<Config>,
@@ -142,8 +142,8 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
         Some(_) if !has_effect => SettingState::Overridden,
         // A member list saved in the data directory after a membership change overrides the list in `zoo.cfg`.
         Some(Meaning::Membership) if reading.draft.kept_list.is_some() => SettingState::Overridden,
-        // Unsupported settings (`NotYet`) also start as `InForce`. They keep that state if their value matches zebu's
-        // built-in behaviour. Otherwise, `attach` later adds a notice and changes the state to `Ignored`.
+        // Treat unsupported settings as in force for now, because their value may match what zebu does anyway. If it
+        // does not, the `attach` function later adds a notice and marks the setting as ignored.
         Some(Meaning::Used(_) | Meaning::Membership | Meaning::NotYet { .. }) => SettingState::InForce,
         Some(Meaning::Nothing { .. } | Meaning::DeadSpelling(_)) | None => SettingState::Ignored,
     };
@@ -170,7 +170,7 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
         key: one_line(&written.spelled),
         value: (!is_secret).then(|| without_password(&one_line(&written.value))),
         state,
-        // Only numbers need a unit, not values such as `no limit` or `30s`.
+        // Show the unit only for plain numbers. Values such as `no limit` or `30s` do not need one.
         unit: match &in_force {
             Some(value) if value.parse::<f64>().is_ok() => row.map_or("", Key::unit),
             _ => "",
@@ -304,8 +304,8 @@ fn refuse(settings: &mut [ExplainedSetting], errors: &[ConfigError]) {
     }
 }
 
-/// Finds the setting that a notice or error refers to. `key` is either the user's spelling of the key or its standard
-/// name. If the key is set more than once at `place`, returns the last occurrence, since that one takes effect.
+/// Finds the setting that a notice or error refers to, by location and key. `key` may be canonical or spelled as the
+/// user wrote it. If several settings match, returns the last one, since that one takes effect.
 fn find<'s>(settings: &'s mut [ExplainedSetting], place: &Place, key: &str) -> Option<&'s mut ExplainedSetting> {
     let written = one_line(key);
     let name = row_of(key).map(|row| row.name);
@@ -333,7 +333,8 @@ fn row_of(written: &str) -> Option<&'static Key> {
     }
 }
 
-/// Returns one sentence for each setting that is left at its default, if that default differs from Java ZooKeeper's.
+/// Returns a message for each default that differs from Java ZooKeeper's. Settings that the user has set explicitly are
+/// omitted.
 fn defaults_of_java(config: &Config, settings: &Settings) -> Vec<String> {
     let in_force = DEFAULTS_OF_JAVA.iter().filter(|default| {
         let is_used = !default.is_of_ensemble || config.is_distributed();

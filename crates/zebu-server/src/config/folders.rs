@@ -1,8 +1,8 @@
 //! Checks the configured data directories. Detects names that look like mistakes, and different paths that lead to the
 //! same directory.
 //!
-//! A suspicious name causes a startup notice, but is never corrected. Java ZooKeeper creates the directory under the
-//! mistyped name, and zebu must find the data there after a migration.
+//! zebu warns about a suspicious name, but uses it as written. A Java server with the same configuration would have
+//! stored its data under that name, and zebu must find the data after a migration.
 
 use std::path::{Component, Path, PathBuf};
 
@@ -101,11 +101,10 @@ fn loses_backslashes(written: &str) -> bool {
     false
 }
 
-/// Returns the directory that a Java server would have used instead of `path`, if that directory holds data.
+/// Looks for data that a Java server stored under a garbled form of `path`, and returns that directory.
 ///
-/// Tries `on_java`, which is the name as Java decodes it (ISO 8859-1), and then the same name with `?` in place of each
-/// non-ASCII character. Java substitutes `?` if the locale cannot encode such characters, which is common in
-/// containers.
+/// Two names are tried. One is `on_java`, the path decoded as ISO 8859-1. The other has `?` in place of each non-ASCII
+/// character, which is what Java writes in an ASCII-only locale, as is common in containers.
 fn java_directory(path: &Path, on_java: &str) -> Option<PathBuf> {
     let in_plain_locale = on_java.replace(|c: char| !c.is_ascii(), "?");
     let names = [PathBuf::from(on_java), PathBuf::from(in_plain_locale)];
@@ -118,8 +117,8 @@ fn has(directory: &Path, name: &str) -> bool {
     directory.join(name).exists()
 }
 
-/// Gives the data and log directories the same path if their configured paths lead to the same directory. With two
-/// different paths, the server would treat them as separate directories and find unexpected files in each.
+/// Sets `dataLogDir` to `dataDir` if both paths resolve to the same directory. Otherwise, the server would assume that
+/// the directories are separate, and would complain about finding snapshots and logs in the same place.
 pub(super) fn unite(config: &mut Config) {
     // Return early if the paths are identical, because resolving them would waste dozens of system calls. This is the
     // usual case, since `dataLogDir` defaults to `dataDir`.

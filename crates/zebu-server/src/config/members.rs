@@ -140,8 +140,8 @@ impl Draft {
             };
             let listen = line.listen(client)?;
             match self.config.client.filter(|configured| contradict(*configured, listen)) {
-                // A membership change gave this server a new client port. `zoo.cfg` still contains the old port,
-                // because the server could not write to the file.
+                // The conflict is not an error here. A membership change gave this server a new client port, but the
+                // server could not write to `zoo.cfg`, so that file still has the old port.
                 Some(configured) if self.kept_list.is_some() => self.report_moved_port(settings, configured, listen),
                 Some(configured) => return Err(line.refuse(configured, "clientPort")),
                 None => {}
@@ -209,9 +209,9 @@ impl Draft {
             if config.client.is_some() || config.secure_client.is_some() {
                 return Ok(());
             }
-            // This server has no client port. If the member list specifies client ports, the real cause may be a
-            // missing or wrong `myid` file, which keeps the server from finding its `server.N` line. Check the id
-            // first, because that error is more helpful than "missing `clientPort`".
+            // Before reporting that `clientPort` is missing, check the server id. The port may be in this server's
+            // `server.N` line, which cannot be found if `myid` is missing or wrong. In that case, an error about `myid`
+            // is more helpful.
             let mut members = config.ensemble.membership.members.values();
             if members.any(|member| member.client.is_some()) {
                 self.own_id()?;
@@ -229,9 +229,9 @@ impl Draft {
             }
         }
         let sid = self.own_id()?;
-        // Server id 255 is not allowed if TTL nodes are enabled. An ephemeral node's owner field holds a session id,
-        // whose first byte is the server id. A first byte of 255 in that field marks a TTL node, so the two could be
-        // confused.
+        // Reject server id 255 if TTL nodes are enabled, because this server's ephemeral nodes would be mistaken for
+        // TTL nodes. Session ids begin with the server id, and an `ephemeralOwner` that begins with the byte 255 marks
+        // a TTL node.
         if config.znodes.extended_types && sid > Sid(254) {
             return Err(beside(
                 settings,
@@ -306,8 +306,8 @@ impl Draft {
         })
     }
 
-    /// Returns the location of a member list entry such as `server.1`, for error messages. If the list in use was saved
-    /// in the data directory, the location is always line 1 of that file.
+    /// Returns the file and line of a member list entry such as `server.1`, for error messages. If the list was loaded
+    /// from a file in the data directory, the line number is always reported as 1.
     fn list_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.kept_list {
             Some(path) => Place::File {
@@ -364,8 +364,8 @@ fn without_empty_parts(line: &str) -> String {
     let servers: Vec<_> = servers.split('|').map(|server| server.trim_end_matches(':')).collect();
     let clients = clients.split(';').map(|client| {
         let without_end = client.trim_end_matches(':');
-        // Keep the trailing colons if the address is IPv6 or consists only of colons, so that parsing fails later. Java
-        // rejects these addresses too.
+        // Java rejects an IPv6 address with trailing colons, and an address that consists only of colons. Keep the
+        // colons in these two cases, so that zebu's parser rejects the address too.
         let client = match client.starts_with('[') || without_end.is_empty() {
             true => client,
             false => without_end,
@@ -402,9 +402,8 @@ fn add_dynamic_line(membership: &mut QuorumConfig, path: &Path, pair: &Pair, sev
     }
 }
 
-/// Reads a file that the server saved after a membership change, and returns the member list with its version. If the
-/// server could not update `zoo.cfg`, the file also records the list that `zoo.cfg` had at the time. That list is the
-/// second return value.
+/// Reads a file that the server saved after a membership change. Returns the member list, including its version. For a
+/// `.dynamic.kept` file, also returns the stored copy of the outdated list in `zoo.cfg`.
 fn read_changed(
     path: &Path,
     several: bool,

@@ -2,12 +2,12 @@
 //!
 //! zebu interprets a `zoo.cfg` the same way a Java server does. A line in `zoo.cfg` overrides a system property, which
 //! overrides the default. Java has the same precedence, because it turns unknown lines into system properties that
-//! override any set with `-D`. System properties come from `-D`, and from the variables and shell files that Java's
+//! override any set with `-D`. System properties come from `-D`, and from the variables and shell scripts that Java's
 //! start scripts read ([`SystemProperties`]).
 //!
 //! * An unknown key never prevents startup. It produces a [`Notice`] with the line and the closest known key.
 //! * An invalid value is a [`ConfigError`] if it also prevents a Java server from starting. This applies to the keys
-//!   that Java parses while it reads the file. zebu also refuses invalid values for most security settings. For other
+//!   that Java parses while it reads the file. zebu also rejects invalid values for most security settings. For other
 //!   keys, Java uses the default; zebu does the same and adds a notice.
 //! * A setting that zebu does not support yet causes a notice. It is always safe to start without such a setting.
 //!

@@ -4,9 +4,11 @@
 /// No known key has more than 60 characters.
 const NAME_CHARS_MAX: usize = 80;
 
-/// Returns the candidate with the smallest edit distance to `name`; the first one wins a tie. Returns `None` if the
-/// distance exceeds two fifths of the length of `name` (this limit is clamped to between 1 and 8). Case is ignored, and
-/// swapping two adjacent letters counts as one edit.
+/// Returns the candidate with the smallest edit distance to `name`, or `None` if no candidate is close enough. Ties go
+/// to the earliest candidate.
+///
+/// The maximum distance is 40% of the length of `name`, but at least 1 and at most 8. Case is ignored, and swapping two
+/// adjacent letters counts as one edit.
 pub(super) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name: Vec<char> = name.chars().take(NAME_CHARS_MAX + 1).map(lower).collect();
     if name.len() > NAME_CHARS_MAX {

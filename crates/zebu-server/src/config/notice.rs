@@ -46,7 +46,7 @@ pub struct Notice {
 /// A notice's severity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Informational: the server does what the configuration file says, or what Java ZooKeeper would do.
+    /// For information only: the server behaves as configured, or as Java ZooKeeper would.
     Info,
     /// Needs the operator's attention: a setting is probably wrong, or does not have the intended effect.
     Warning,
@@ -93,7 +93,7 @@ pub enum NoticeKind {
         /// Why the line needs a shell.
         why: &'static str,
     },
-    /// A shell file with JVM options, such as `java.env`, cannot be read.
+    /// A shell script that sets JVM options, such as `java.env`, cannot be read.
     ShellFileUnread {
         /// Why the file cannot be read.
         why: String,
@@ -155,9 +155,8 @@ pub enum NoticeKind {
         /// Description of the allowed values.
         allowed: String,
     },
-    /// An on/off setting has an unrecognized value. Like Java ZooKeeper, zebu tests for one specific value, and treats
-    /// everything else as the opposite. For example, `forceSync=maybe` means `yes`, because only `no` turns syncing
-    /// off.
+    /// An on/off setting has an unrecognized value, which zebu interprets as Java ZooKeeper does. For example,
+    /// `forceSync=maybe` means `yes`, because only the exact value `no` turns syncing off.
     ReadAs {
         /// The key.
         key: &'static str,
@@ -168,8 +167,8 @@ pub enum NoticeKind {
         /// The allowed value that Java tests for.
         word: &'static str,
     },
-    /// A data or log directory has a relative path, so its location depends on the server's working directory. This may
-    /// be unintended. Operators can confirm that they want a relative path by starting it with `./`.
+    /// A data or log directory has a relative path, so its location depends on the server's working directory. If this
+    /// is intended, operators can silence the notice by starting the path with `./`.
     RelativePath {
         /// The key.
         key: &'static str,
@@ -183,8 +182,8 @@ pub enum NoticeKind {
         /// Why the name is probably a mistake.
         why: &'static str,
     },
-    /// The data directory's name is not ASCII, and Java ZooKeeper created the directory under a garbled form of that
-    /// name. zebu uses Java's directory, because it holds the data.
+    /// The configured directory name contains non-ASCII characters, which Java ZooKeeper garbled when it created the
+    /// directory. zebu uses the directory with the garbled name, because the data is there.
     DirectoryOfJava {
         /// The key.
         key: &'static str,
@@ -288,8 +287,8 @@ impl Notice {
 }
 
 impl NoticeKind {
-    /// Returns the name of the setting that this notice refers to. The name is either the user's spelling or the
-    /// standard one. Returns `None` if the notice concerns a file or the whole configuration.
+    /// Returns the name of the setting that this notice refers to, or `None` if the notice concerns a file or the whole
+    /// configuration. Depending on the notice, the name is canonical or spelled as the user wrote it.
     pub(super) fn key(&self) -> Option<&str> {
         match self {
             Self::Unknown { key, .. }

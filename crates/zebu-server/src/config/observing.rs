@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use tracing::level_filters::LevelFilter;
 
-/// Settings for the server's diagnostic log. They are applied by the program that runs the server, such as `zebu
-/// serve`.
+/// Settings for the server's diagnostic log. This library does not set up logging, so the program that runs the server,
+/// such as `zebu serve`, must apply these settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Log {
     /// Log line format (`log.format`).

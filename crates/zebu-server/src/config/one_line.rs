@@ -12,8 +12,8 @@ impl<T: Display> Display for OneLine<T> {
     }
 }
 
-/// Returns whether a character is invisible. Ordinary spaces do not count. Text from web pages often contains invisible
-/// characters.
+/// Returns whether a character is invisible, not counting the ordinary space. Invisible characters often end up in
+/// values that are copied from a web page.
 pub(super) fn is_invisible(c: char) -> bool {
     c != ' ' && c.is_whitespace()
         || c.is_control()

@@ -102,8 +102,8 @@ impl Draft {
         let names = quorum_tls.names_of_members(self.fips_mode);
         let tls = &mut self.config.ensemble.tls.settings;
         *tls = quorum_tls.finish(tls, names);
-        // Disable DIGEST-MD5 only if `fips-mode=true` is set explicitly. FIPS mode is the default in Java ZooKeeper,
-        // but Java servers up to 3.9 accept DIGEST-MD5 even in that mode.
+        // Disable DIGEST-MD5 only if `fips-mode=true` is set explicitly. Java ZooKeeper enables FIPS mode by default,
+        // but up to 3.9 it accepts DIGEST-MD5 anyway, so existing clients may depend on that mechanism.
         self.config.sasl.digest_md5 = self.fips_mode != Some(true);
         if self.has_ensemble_scheme {
             self.config.auth.ensemble_names = Some(std::mem::take(&mut self.ensemble_names));
@@ -186,8 +186,8 @@ impl Draft {
         let (Some(plain), Some(secure)) = (self.config.client, self.config.secure_client) else {
             return Ok(());
         };
-        // A listener on `0.0.0.0` accepts only IPv4. A listener on `::`, or with no configured address, accepts both
-        // IPv4 and IPv6.
+        // Returns whether `any` is a wildcard address that covers `other`. `0.0.0.0` covers only IPv4, whereas `::` or
+        // an unset address covers both IPv4 and IPv6.
         let includes = |any: Listen, other: Listen| {
             any.host.is_none_or(|host| {
                 host.is_unspecified() && (host.is_ipv6() || other.host.is_none_or(|other| other.is_ipv4()))
@@ -205,9 +205,8 @@ impl Draft {
         })
     }
 
-    /// Returns where `key` was set, for use in an error message. `secureClientPort` is a special case, because this
-    /// server's `server.N` line can also give the TLS client port. If `secureClientPort` itself is not set, the result
-    /// points to that line.
+    /// Returns where `key` was set, for use in an error message. If `secureClientPort` is not set explicitly, the TLS
+    /// port came from this server's `server.N` line, so that line is returned.
     fn place_of_protection(&self, settings: &Settings, key: &str) -> Place {
         match settings.get(key) {
             Some(setting) => setting.place.clone(),

@@ -45,8 +45,8 @@ pub(super) fn read(path: Option<&Path>, properties: &SystemProperties) -> Result
     Ok((reading.draft, reading.settings))
 }
 
-/// A partly loaded configuration. After an error, `explain` reports the settings that were read before the error, but
-/// [`read`] returns only the error.
+/// A partly loaded configuration. It remains available after an error, so that `explain` can report the settings read
+/// so far. In contrast, [`read`] returns only the error.
 pub(super) struct Reading {
     pub(super) draft: Draft,
     pub(super) settings: Settings,

@@ -1,5 +1,5 @@
-//! Replaces and removes files next to `zoo.cfg` or in the data directory. After a crash, a file has either its old or
-//! its new contents.
+//! Atomically replaces and removes configuration files, which are stored next to `zoo.cfg` or in the data directory.
+//! After a crash, a file has either its old or its new contents.
 
 use std::ffi::OsString;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
@@ -16,10 +16,10 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-/// Writes a file under a temporary name, syncs and renames it, and syncs the directory.
+/// Replaces a file atomically: writes and syncs a temporary file, renames it, and syncs the directory.
 ///
-/// The new file gets the owner, group and permissions of the file `model`, as far as the system allows. It is never
-/// more widely readable than `model`. Without `model`, the file gets the default owner and permissions.
+/// If `model` names a file, its owner, group and permissions are copied to the new file where possible. The new file is
+/// never more widely readable than that file. If `model` is `None`, the default owner and permissions apply.
 ///
 /// # Errors
 /// If the file cannot be written, in which case the old file is unchanged, or if the directory cannot be synced.
@@ -53,9 +53,9 @@ fn create(path: &Path, model: Option<&Path>) -> io::Result<File> {
     Ok(file)
 }
 
-/// Copies the owner, group and permissions from `model` to `file`. Errors are ignored, because some file systems cannot
-/// change these attributes at all. This is safe: after an error, access to the file is more restricted than intended,
-/// never less.
+/// Copies the owner, group and permissions from the metadata `model` to `file`. Errors are ignored, because some file
+/// systems cannot change these attributes. A failure can only leave the file less accessible than intended, so no
+/// secrets are exposed.
 fn take_access(file: &File, model: &Metadata) {
     let (owner, group) = (model.uid(), model.gid());
     let has_group = fchown(file, Some(owner), Some(group))
@@ -70,8 +70,8 @@ fn take_access(file: &File, model: &Metadata) {
     let _ = file.set_permissions(Permissions::from_mode(mode));
 }
 
-/// Returns `mode` with the group permissions replaced by the permissions for other users. Used when a file cannot be
-/// assigned to the intended group, so that its actual group gains no extra access.
+/// Returns `mode` with the "group" permission bits replaced by the "other" bits. If a file's group cannot be set, this
+/// keeps the wrong group from gaining access that was meant for the intended one.
 const fn for_another_group(mode: u32) -> u32 {
     (mode & 0o707) | ((mode & 0o007) << 3)
 }
@@ -83,8 +83,8 @@ const fn for_another_group(mode: u32) -> u32 {
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Ok(()) => sync_folder_of(path),
-        // Ignore any error if the file does not exist. Checking for `NotFound` is not enough, because a read-only file
-        // system returns a different error.
+        // Succeed if the file is already gone. Checking for `NotFound` is not enough, because a read-only file system
+        // returns a different error even for a missing file.
         Err(_) if !path.exists() => Ok(()),
         Err(error) => Err(error),
     }
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
-    /// `/proc/self/fd` is a directory on a file system that does not support syncing.
+    /// Syncing a directory must succeed even if its file system does not support `fsync`, as is the case for `/proc`.
     #[test]
     #[cfg(target_os = "linux")]
     fn folder_on_a_file_system_without_sync_is_accepted() {

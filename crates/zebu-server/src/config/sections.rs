@@ -202,14 +202,15 @@ impl Default for ConnectionThrottle {
 /// Transaction log and snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Storage {
-    /// Number of transactions after which a snapshot is due (`snapCount`, at least 2). The actual threshold is chosen
-    /// at random between half this number and the full number, so that the servers of an ensemble do not all take
-    /// snapshots at once. With a large tree, the server also waits until the log has grown by about the size of the
-    /// tree.
+    /// Number of transactions that triggers a snapshot (`snapCount`, at least 2).
+    ///
+    /// The actual threshold is a random value between 50% and 100% of this number, so that the servers do not all take
+    /// snapshots at once. If the tree is large, the snapshot is postponed until the log has grown by about the size of
+    /// the tree.
     pub snap_count: u32,
-    /// Amount of transaction log after which a snapshot is due, in bytes (`snapSizeLimitInKb`). The actual threshold is
-    /// chosen at random between half this amount and the full amount. As with `snap_count`, a large tree can delay the
-    /// snapshot further.
+    /// Number of bytes written to the transaction log that triggers a snapshot (`snapSizeLimitInKb`). The actual
+    /// threshold is a random value between 50% and 100% of this limit. As with `snap_count`, snapshots may be less
+    /// frequent if the tree is large.
     pub snap_size_limit_bytes: Option<NonZeroU64>,
     /// Approximate size at which the server starts a new log file, in bytes (`txnLogSizeLimitInKb`).
     pub txn_log_size_limit_bytes: Option<NonZeroU64>,
@@ -223,8 +224,8 @@ pub struct Storage {
     /// The value of `flushDelay` in milliseconds, or `None` for no delay. Java ZooKeeper delays an fsync by up to this
     /// time to batch more writes. The setting has no effect in zebu.
     pub flush_delay_ms: Option<NonZeroU64>,
-    /// The value of `maxWriteQueuePollTime` in milliseconds; by default a third of `flush_delay_ms`. While Java
-    /// ZooKeeper delays an fsync, it waits up to this long for the next write. The setting has no effect in zebu.
+    /// The value of `maxWriteQueuePollTime` in milliseconds, which has no effect in zebu. Java ZooKeeper waits this
+    /// long for another write to batch into a delayed fsync. Defaults to a third of `flush_delay_ms`.
     pub max_write_queue_poll_time_ms: u64,
     /// The value of `maxBatchSize`. In Java ZooKeeper, at most this many writes share one fsync. The setting has no
     /// effect in zebu.
@@ -239,9 +240,11 @@ pub struct Storage {
     pub digest: bool,
     /// Whether the transaction that closes a session also lists the nodes to delete (`closeSessionTxn.enabled`).
     pub close_session_txn: bool,
-    /// Whether a `create2` operation inside a multi request may be logged with its own transaction type
-    /// (`multi.create2Txns`, a zebu-only setting). Java ZooKeeper gained support for these transactions in 3.7.2 and
-    /// 3.8.2. Enable the setting only if no older Java release is in the ensemble or will read the data later.
+    /// Whether a `create2` operation inside a multi request may be logged as a `create2` transaction
+    /// (`multi.create2Txns`, a zebu-only setting).
+    ///
+    /// Java ZooKeeper does not support such transactions before 3.7.2 and 3.8.2. Leave this off if an older Java
+    /// server is in the ensemble or may read the data later.
     pub create2_txns_in_multi: bool,
     /// Whether missing data directories are created (`datadir.autocreate`).
     pub datadir_autocreate: bool,
@@ -361,9 +364,9 @@ pub struct Auth {
     /// Clients must authenticate with one of these schemes before sending requests (`enforce.auth.enabled`,
     /// `enforce.auth.schemes`); `None` if authentication is optional.
     pub enforced_schemes: Option<Vec<String>>,
-    /// Ensemble names (`ensembleAuthName`). A client that uses the `ensemble` scheme must send one of them; if the list
-    /// is empty, any name is accepted. `None` if the scheme is unavailable: it requires an `authProvider.N` line with
-    /// Java's `EnsembleAuthenticationProvider`.
+    /// Names that a client may send with the `ensemble` authentication scheme (`ensembleAuthName`). An empty list
+    /// allows any name. `None` if the scheme is disabled, meaning that no `authProvider.N` line names Java's
+    /// `EnsembleAuthenticationProvider`.
     pub ensemble_names: Option<Vec<String>>,
     /// Whether a client may continue without authentication after a failed SASL login (`allowSaslFailedClients`).
     pub allow_sasl_failed_clients: bool,
@@ -454,9 +457,8 @@ impl fmt::Debug for SuperDigest {
 pub struct Ensemble {
     /// Ensemble members, with their groups and weights (`server.N`, `group.N`, `weight.N`).
     pub membership: QuorumConfig,
-    /// The member list as written in `zoo.cfg`, or in the dynamic configuration file that `zoo.cfg` refers to. This
-    /// differs from the current list (`membership`) after a membership change that the server could not save next to
-    /// `zoo.cfg`.
+    /// The member list as written in `zoo.cfg` or its dynamic configuration file. It is older than `membership` if the
+    /// server could not update those files after a membership change.
     pub listed: QuorumConfig,
     /// A proposed membership change that was not known to be committed when the server stopped. It is read from the
     /// file whose name ends with `.dynamic.next`.
@@ -499,9 +501,8 @@ pub struct Ensemble {
     /// Whether the leader serves clients (`leaderServes`).
     pub leader_serves: bool,
     /// How long a newly elected leader waits for a quorum of voters to report their accepted epochs, in milliseconds
-    /// (`leader.maxTimeToWaitForEpoch`). Once this time has passed, the leader steps down as soon as a server that
-    /// voted for it starts a new election. With `None`, the leader keeps waiting for as long as a quorum is still
-    /// possible.
+    /// (`leader.maxTimeToWaitForEpoch`). After this time, the leader steps down if any server that voted for it starts
+    /// a new election. If `None`, the leader waits as long as a quorum is still possible.
     pub epoch_wait_ms_max: Option<u32>,
     /// Maximum number of learners receiving the whole tree from the leader at once (`leader.maxConcurrentSnapSyncs`).
     /// At this limit, further observers are disconnected and must retry; followers are always accepted.
@@ -512,12 +513,14 @@ pub struct Ensemble {
     pub diff_syncs_max: u32,
     /// Number of transactions kept in memory to synchronize learners (`commitLogCount`, at least 500).
     pub commit_log_count: u32,
-    /// Size limit for transactions that a leader reads from disk for a learner, as a fraction of the newest snapshot's
-    /// size (`snapshotSizeFactor`, up to 1). Above this limit, the leader sends the whole tree instead. 0 means no
-    /// limit; a negative value means that the leader never sends transactions from disk.
+    /// Maximum amount of transaction log that a leader reads from disk to bring a learner up to date, as a fraction of
+    /// the newest snapshot's size (`snapshotSizeFactor`, at most 1).
+    ///
+    /// A learner that is further behind receives a snapshot instead. 0 means no limit. If the value is negative, the
+    /// leader never sends transactions from disk.
     pub snapshot_size_factor: f64,
     /// Maximum random delay before an observer connects to the leader, in milliseconds (`observer.reconnectDelayMs`).
-    /// An observer that gets its transactions from a follower uses the same delay before it retries the list of
+    /// For an observer that connects to followers instead, the delay applies before each new pass through the list of
     /// followers.
     pub observer_reconnect_delay_ms: u64,
     /// Maximum random delay before an observer that has lost its leader looks for a new one, in milliseconds
@@ -538,8 +541,8 @@ pub struct Ensemble {
 pub struct PeerConnections {
     /// Time limit for connecting to one address of an election port, in milliseconds (`cnxTimeout`).
     pub connect_timeout_ms: u32,
-    /// Time limit for the initial message after a server has connected to the election port, in milliseconds
-    /// (`quorumCnxnTimeoutMs`); `None` for a limit of `syncLimit` ticks.
+    /// How long to wait for a peer's first message after it connects to the election port, in milliseconds
+    /// (`quorumCnxnTimeoutMs`). If `None`, the limit is `syncLimit` ticks.
     pub initial_message_timeout_ms: Option<NonZeroU32>,
     /// Maximum number of attempts, one second apart, to open the election port while it is in use
     /// (`electionPortBindRetry`); `None` for no limit.

@@ -84,11 +84,15 @@ pub struct Config {
 }
 
 impl Default for Config {
-    /// The configuration that `zebu serve` uses without a file: client port 2181 on all interfaces, data in
-    /// `./zebu-data`, 2000 ms ticks as in ZooKeeper's sample file, and an hourly purge that keeps three snapshots. Java
-    /// never purges by default, but a server started without any configuration must not fill the disk. Without a file,
-    /// [`Config::load`] enables the admin server for local callers only. All other values come from
-    /// [`Config::java_defaults`].
+    /// Returns the configuration that `zebu serve` uses when there is no configuration file.
+    ///
+    /// It differs from [`Config::java_defaults`] as follows:
+    ///
+    /// - The client port is 2181, on all interfaces.
+    /// - Data is stored in `./zebu-data`.
+    /// - A tick is 2000 ms, as in ZooKeeper's sample configuration.
+    /// - An hourly purge keeps only three snapshots, so that the disk does not fill up. Java never purges by default.
+    /// - The admin server, which [`Config::load`] enables, accepts only local connections.
     fn default() -> Self {
         Self {
             client: Some(Listen { host: None, port: 2181 }),
@@ -177,7 +181,7 @@ impl Config {
         };
         config.sessions.max_timeout_ms = 60_000;
         config.limits.max_client_cnxns = None;
-        // Do not require any free disk space, because a developer's disk may be nearly full.
+        // Disable the check for free disk space, so that tests also pass on a nearly full disk.
         config.disk_reserve_bytes = Some(0);
         config
     }

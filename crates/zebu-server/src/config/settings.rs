@@ -1,5 +1,5 @@
-//! Determines the effective value of each key. If a key is set several times, the value with the highest priority is
-//! used, and the others are reported.
+//! Determines the effective value of each key. If a key is set several times, the value with the highest priority wins,
+//! and the user is told about the overridden values.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,8 +28,8 @@ pub(super) struct Setting {
 /// field, in declaration order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Strength {
-    /// Whether the value comes from one of the system properties that take precedence over `zoo.cfg`. Java ZooKeeper
-    /// gives these properties the same precedence.
+    /// Whether the value comes from one of the few system properties that override `zoo.cfg`, both in zebu and in Java
+    /// ZooKeeper.
     property_above_file: bool,
     name: Name,
     source: Source,
@@ -37,8 +37,8 @@ struct Strength {
     number: u32,
 }
 
-/// Ranks the different names under which a setting can be given, lowest priority first. A name that Java ZooKeeper
-/// ignores must not override a name that it reads, or the server would behave differently after migrating to zebu.
+/// The kinds of name that a setting can have, lowest priority first. Names that only zebu recognizes rank lowest, so
+/// that zebu picks the same value as Java ZooKeeper if several names are set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Name {
     /// Only zebu reads this name.
@@ -66,9 +66,8 @@ impl Setting {
         }
     }
 
-    /// Appends a hint to an error message if this setting's value contains a common mistake, such as quotes or a
-    /// trailing comment. The `allowed` argument is the part of the message that describes the valid values. See
-    /// [`with_hint`].
+    /// Takes a description of the allowed values, for an error message, and appends a hint if the configured value has
+    /// a common mistake such as quotes or a trailing comment. See [`with_hint`].
     pub(super) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
@@ -89,8 +88,8 @@ pub(super) struct Written {
     /// Name of the key or system property, as written by the user.
     pub(super) spelled: String,
     pub(super) value: String,
-    /// The matching entry in the table of known keys. `None` if the key is unknown, or cannot be set this way (for
-    /// example, as a system property).
+    /// The matching entry in the table of known keys. `None` if the key is unknown or is set in the wrong place, for
+    /// example in a JVM option instead of `zoo.cfg`.
     pub(super) known: Option<Known>,
 }
 
@@ -142,7 +141,7 @@ impl Settings {
 
     /// Returns whether this value takes effect, meaning that no other value for the key has a higher priority.
     pub(super) fn has_effect(&self, known: &Known) -> bool {
-        // Comparing priorities is enough, because no two values for a key have the same priority.
+        // Each value for a key has a unique priority, so equal priorities mean that `known` is the value in effect.
         self.get(&known.key)
             .is_some_and(|setting| setting.strength == known.strength)
     }
@@ -206,8 +205,8 @@ impl Collector<'_> {
             self.notify(&place, NoticeKind::NoKey);
             return;
         }
-        // Java turns an unknown key in `zoo.cfg` into a system property by prepending `zookeeper.`. So if the key
-        // itself is unknown, check whether that property is a known setting.
+        // If the key is unknown, also look it up as the system property `zookeeper.<key>`, because Java converts
+        // unknown `zoo.cfg` keys to such properties.
         let property = format!("{PREFIX}{}", pair.key);
         let (row, key) = match (table::by_key(&pair.key), table::by_property(&property)) {
             (Some(row), _) => (row, pair.key.as_str()),
@@ -244,8 +243,8 @@ impl Collector<'_> {
     fn property(&mut self, number: u32, property: &Property) {
         let place = &property.place;
         let name = property.name.as_str();
-        // Ignore `sun.java.command`. `zkServer.sh` sets this property so that monitoring tools can find the process by
-        // its Java main class name.
+        // Ignore `sun.java.command`, which is not a ZooKeeper setting. `zkServer.sh` passes it only so that monitoring
+        // tools can find the process by its Java main class name.
         if name == "sun.java.command" {
             return;
         }
@@ -255,8 +254,8 @@ impl Collector<'_> {
         };
         let (row, key) = match (table::by_property(name), table::by_key(name)) {
             (Some((Found::Exact(row), key)), _) => (row, key),
-            // On its own command line, zebu also accepts property names that Java ignores. An example is
-            // `-D zookeeper.clientPort`: Java reads `clientPort` only from `zoo.cfg`.
+            // A `-D` option on zebu's command line can also set keys that Java reads only from `zoo.cfg`, as in `-D
+            // zookeeper.clientPort=2181`.
             (Some((Found::OtherForm(row), key)), _)
                 if source == Source::Argument || row.property == PropertyName::Bare =>
             {
@@ -335,7 +334,8 @@ impl Collector<'_> {
         self.settings.insert(key.to_owned(), winner);
     }
 
-    /// Records a setting that has no effect because the key is unknown, or because this source cannot set the key.
+    /// Records a setting that has no effect, because its key is unknown or is set in the wrong place (for example, in a
+    /// JVM option instead of `zoo.cfg`).
     fn record(&mut self, place: &Place, spelled: &str, value: &str) {
         self.written.push(Written {
             place: place.clone(),
@@ -355,17 +355,17 @@ impl Key {
         matches!(self.property, PropertyName::Stronger(name) if name == property)
     }
 
-    /// Returns the priority of a value that is set under the name `property`. Some keys have two names, with and
-    /// without the `zookeeper.` prefix. If both are set, a name that Java ZooKeeper reads wins over a name that Java
-    /// ignores. For a line in `zoo.cfg`, the caller passes `zookeeper.<key>` as the name.
+    /// Returns the priority of the property name `property`, for keys that can be set both with and without the
+    /// `zookeeper.` prefix. If both names are set, zebu prefers the one that Java ZooKeeper would use. A line in
+    /// `zoo.cfg` counts as the property `zookeeper.<key>`.
     ///
     /// Source: `QuorumPeerConfig.parseProperties`, `ConfigUtils.getPropertyBackwardCompatibleWay`.
     fn rank(&self, property: &str, source: Source) -> Name {
         match (self.property, property.starts_with(PREFIX)) {
             (PropertyName::Bare, true) => Name::Extra,
-            // Some properties also have an old name without the `zookeeper.` prefix. In JVM options, the old name has a
-            // lower priority, as in Java. On zebu's command line, a name without the prefix is simply the `zoo.cfg`
-            // key, so it has the usual priority.
+            // As in Java, a JVM option has a lower priority if it uses the property's legacy name, without the
+            // `zookeeper.` prefix. This rule does not apply to zebu's command line, where omitting the prefix is
+            // normal.
             (PropertyName::PrefixedOrBare, false) if source == Source::Variable => Name::Old,
             _ => Name::Usual,
         }
@@ -381,8 +381,8 @@ impl Key {
     }
 }
 
-/// Returns a notice that `loser` is overridden by `winner`. Returns `None` if their values are equal, or if both come
-/// from the same list of options, where users expect the last one to win.
+/// Returns a notice that `loser` is overridden by `winner`. There is no notice if two different sources give the same
+/// value, or if an option is repeated in one list of options, where users expect the last one to win.
 fn superseded(loser: &Setting, winner: &Setting) -> Option<NoticeKind> {
     let key = loser.spelled.clone();
     match (&loser.place, &winner.place) {
@@ -422,7 +422,8 @@ pub(super) fn with_hint(value: &str, mut allowed: String) -> String {
     allowed
 }
 
-/// Returns whether the value seems to end with a comment. In a configuration file, a comment must be on its own line.
+/// Returns whether the value seems to end with an inline comment. Configuration files do not support inline comments,
+/// so such text becomes part of the value.
 pub(super) fn has_comment(value: &str) -> bool {
     value.starts_with('#') || [" #", "\t#", " //", "\t//"].iter().any(|start| value.contains(start))
 }

@@ -1,5 +1,5 @@
 //! Reads Java system properties from `-D` arguments, from environment variables that hold JVM options, and from the
-//! shell files that set those variables.
+//! shell scripts that set those variables.
 
 use std::path::{Path, PathBuf};
 
@@ -22,9 +22,11 @@ const VARIABLES: [&str; 7] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Environment variables that the JVM parses directly, without a shell. The JVM treats quoted text as part of one
-/// option, and a backslash as an ordinary character. All other variables are expanded unquoted by a start script, as in
-/// `java $JVMFLAGS`. The shell splits those at every space, and gives quotes and backslashes no special meaning.
+/// Environment variables from which the JVM itself reads options. In these variables, quotes can enclose spaces within
+/// an option, and a backslash is an ordinary character.
+///
+/// Other variables reach the JVM through a start script, as in `java $JVMFLAGS`. The shell splits their values at every
+/// space, regardless of quotes and backslashes.
 ///
 /// Source: `Arguments::parse_options_buffer` and `JLI_AddArgsFromEnvVar` of the JDK, `zkServer.sh`.
 const READ_BY_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
@@ -32,12 +34,11 @@ const READ_BY_JVM: [&str; 3] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_
 /// If this environment variable is not empty, Java ZooKeeper's start script does not create missing data directories.
 const NO_AUTOCREATE: &str = "ZOO_DATADIR_AUTOCREATE_DISABLE";
 
-/// Environment variable that sets the OpenTelemetry collector URL for all programs on a machine.
+/// OpenTelemetry's standard environment variable for the collector URL.
 const OTLP_ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 
-/// A start script sets this environment variable to indicate that it has already sourced `java.env` and the other files
-/// in `FILES`. zebu then does not read those files, because a real shell has evaluated them, including any conditions
-/// that zebu cannot handle.
+/// Environment variable that tells zebu not to read the scripts in `FILES`, such as `java.env`. A start script sets it
+/// after sourcing those scripts itself. The shell's result is more reliable, because zebu cannot evaluate conditionals.
 const SOURCED: &str = "ZEBU_ENV_SOURCED";
 
 /// Names of the shell scripts next to `zoo.cfg` that set JVM options, in the order that ZooKeeper's start scripts
@@ -74,8 +75,8 @@ pub struct SystemProperties {
     /// Values of the environment variables listed in `VARIABLES`, `NO_AUTOCREATE`, `SOURCED` and `OTLP_ENDPOINT`. Unset
     /// variables are omitted.
     variables: Vec<(&'static str, String)>,
-    /// Fallback for looking up any other environment variable by name. It is needed because a shell file can refer to
-    /// variables that zebu does not know in advance.
+    /// Looks up environment variables that are not in `variables`. A script such as `java.env` can refer to any
+    /// variable, so zebu cannot know all the names in advance.
     others: Option<fn(&str) -> Option<String>>,
     from_arguments: Vec<Property>,
 }
@@ -116,17 +117,19 @@ impl SystemProperties {
         }
     }
 
-    /// Reads system properties from the environment variables that hold JVM options: `_JAVA_OPTIONS` and, with lower
-    /// priority, `JVMFLAGS`, `SERVER_JVMFLAGS`, `JAVA_OPTS`, `KAFKA_OPTS`, `JDK_JAVA_OPTIONS` and `JAVA_TOOL_OPTIONS`.
-    /// `variable` looks up a variable by name.
+    /// Reads system properties from the environment variables that hold JVM options. The `variable` callback looks up a
+    /// variable by name.
     ///
-    /// Options are separated by spaces. In the variables that a JVM reads itself (`*JAVA*OPTIONS`), quotes can enclose
-    /// spaces; in the others, quotes are part of the value, as with Java's start scripts. Options other than `-D` apply
-    /// only to a JVM; [`Config::load`](super::Config::load) reports them in a notice.
+    /// From highest to lowest priority, the variables are `_JAVA_OPTIONS`, `JVMFLAGS`, `SERVER_JVMFLAGS`, `JAVA_OPTS`,
+    /// `KAFKA_OPTS`, `JDK_JAVA_OPTIONS` and `JAVA_TOOL_OPTIONS`.
     ///
-    /// `Config::load` also reads the shell files that set these variables: `zookeeper-env.sh`, `java.env` and Debian's
-    /// `environment`, all in the same directory as the configuration file. A start script that has already sourced them
-    /// sets `ZEBU_ENV_SOURCED=1` to prevent this.
+    /// Options are separated by spaces. As in Java, quoting works only in the three `*_OPTIONS` variables, which the
+    /// JVM parses itself; elsewhere, quotes are ordinary characters. Options other than `-D` are ignored, and
+    /// [`Config::load`](super::Config::load) reports them in a notice.
+    ///
+    /// `Config::load` also looks for these variables in the scripts next to the configuration file: `zookeeper-env.sh`,
+    /// `java.env` and Debian's `environment`. It skips the scripts if `ZEBU_ENV_SOURCED=1` indicates that a shell has
+    /// already sourced them.
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let variables = VARIABLES.into_iter().chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT]);
         Self {
@@ -141,9 +144,10 @@ impl SystemProperties {
         self.from_arguments.push(property(Place::Argument, name_and_value));
     }
 
-    /// Returns the names and values of the `-D` options in an environment variable. Pass the variable's name as
-    /// `variable` and its value as `options`. ZooKeeper's command-line tools need this function, because they take
-    /// their JVM options from different variables than the server does.
+    /// Parses `options`, the value of the environment variable named `variable`, and returns its `-D` options as
+    /// name-value pairs.
+    ///
+    /// This is meant for the command-line tools, which read their JVM options from different variables than the server.
     #[must_use]
     pub fn defined_in(variable: &str, options: &str) -> Vec<(String, String)> {
         let (words, _) = split(variable, options);
@@ -152,7 +156,7 @@ impl SystemProperties {
         defines.map(name_and_value).collect()
     }
 
-    /// Collects the properties from all sources, including the shell files in `folder`.
+    /// Collects the properties from all sources, including scripts such as `java.env` in `folder`.
     pub(super) fn collect(&self, folder: Option<&Path>) -> Properties {
         let mut properties = Properties::default();
         let environment = |name: &str| {
@@ -164,8 +168,8 @@ impl SystemProperties {
             }
         };
         let folder = folder.filter(|_| environment(SOURCED).is_none_or(|value| value.is_empty()));
-        // Supply `ZOOCFGDIR` (the configuration directory) for shell files that refer to it. It is missing from the
-        // environment, because the start scripts set it without exporting it.
+        // Define `ZOOCFGDIR` (the configuration directory), because scripts such as `java.env` may refer to it.
+        // ZooKeeper's start scripts do not export this variable, so zebu cannot read it from the environment.
         let folder_name = folder.map(|folder| folder.display().to_string());
         let environment = |name: &str| match name {
             "ZOOCFGDIR" if folder_name.is_some() => folder_name.clone(),
@@ -203,7 +207,8 @@ impl SystemProperties {
     }
 }
 
-/// Reads the shell files in a directory. Returns the paths of those that exist, in the order they were read.
+/// Reads the scripts in a directory that set JVM options, such as `java.env`. Returns the paths of those that exist, in
+/// the order they were read.
 fn source_files(folder: &Path, variables: &mut Variables<'_>, notices: &mut Vec<Notice>) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for path in FILES.map(|name| folder.join(name)) {
@@ -235,8 +240,8 @@ impl Properties {
     /// Adds all system properties in a list of JVM options.
     fn add_options(&mut self, place: &Place, words: Vec<String>) {
         let mut options = Vec::new();
-        // Whether the current word may be a fragment of a quoted value that was split at spaces. Such words are not
-        // shown, because the value may be a password.
+        // Whether the current word may be a fragment of a quoted value that was split at spaces. Such words are omitted
+        // from notices, because the value may be a password.
         let mut is_in_quotes = false;
         let mut words = words.into_iter();
         while let Some(word) = words.next() {
@@ -245,8 +250,9 @@ impl Properties {
             let is_secret = is_in_quotes || quotes > 0 || !word.starts_with(['-', UNKNOWN]);
             is_in_quotes ^= quotes % 2 == 1;
             match word.strip_prefix("-D") {
-                // Part of this option could only be computed by running a shell, as with `$(command)`. That part might
-                // expand to nothing, or to several more options. Report the option instead of guessing.
+                // Skip this option and add a notice, because it contains something that only a shell can evaluate, such
+                // as `$(command)`. Guessing would be unsafe: the expression might expand to nothing, or to several more
+                // options.
                 _ if is_unknown && (word.starts_with("-D") || word.starts_with(UNKNOWN)) => {
                     let option = word.replace(UNKNOWN, "...");
                     let option = option

@@ -83,9 +83,9 @@ impl TlsDraft {
 
     /// Returns how a server treats a peer certificate that does not match the peer's host name.
     ///
-    /// Java ZooKeeper verifies host names only with `fips-mode=false`, which is not the default. Many working ensembles
-    /// therefore have certificates with mismatched names, and must still be able to connect. zebu enforces the names
-    /// only with `hostnameVerification=true` or `fips-mode=false`.
+    /// zebu rejects such a certificate only if `hostnameVerification=true` or `fips-mode=false` is set. The default is
+    /// lenient because many existing ensembles have mismatched certificates: Java ZooKeeper does not verify host names
+    /// unless `fips-mode=false` is set.
     pub(super) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
         let is_enforced = self
             .verifies_servers
@@ -140,8 +140,8 @@ pub(super) fn versions_of_context(name: &str) -> Option<Versions> {
     }
 }
 
-/// Parses a key store or trust store type. Java ZooKeeper also supports `BCFKS`, which requires the Bouncy Castle
-/// library.
+/// Parses a key store or trust store type. Unlike Java ZooKeeper, zebu does not support `BCFKS`, the format of the
+/// Bouncy Castle library.
 ///
 /// Source: `KeyStoreFileType.fromPropertyValue`.
 pub(super) fn store_format(name: &str) -> Option<StoreFormat> {

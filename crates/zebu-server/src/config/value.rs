@@ -11,10 +11,12 @@ pub(super) enum Set {
     /// `true` or `false`, case-insensitive.
     Flag(fn(&mut Draft, bool)),
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
-    /// property. Java ZooKeeper treats other values as `false`, so a typo silently disables the security feature.
+    /// property. This is stricter than Java ZooKeeper, where a typo counts as `false` and silently disables the
+    /// feature.
     Switch(fn(&mut Draft, bool)),
-    /// A boolean setting that recognizes one exact value, `word`, and treats every other value as `otherwise`. For
-    /// example, `skipACL` recognizes only `yes`, so even `true` means `no`.
+    /// A boolean setting that is parsed by comparing it with the exact string `word`. Any other string is treated as
+    /// the opposite value, which is given by the `otherwise` field. For example, only `skipACL=yes` skips ACL checks;
+    /// even `skipACL=true` means `no`.
     Word {
         word: &'static str,
         otherwise: &'static str,
@@ -151,11 +153,13 @@ pub(super) fn decimal(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
-/// Parses a duration in `ms`, `s`, `m`, `h` or `d` (case-insensitive), or in hours if no unit is given. Returns
-/// milliseconds.
+/// Parses the purge interval and returns it in milliseconds. The unit may be `ms`, `s`, `m`, `h` or `d`
+/// (case-insensitive), and defaults to hours.
 ///
-/// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` in Java ZooKeeper 3.10. In Java, a very
-/// long interval overflows 32 bits, which turns purging off. zebu uses 64 bits and rejects intervals that do not fit.
+/// Rejects intervals that do not fit in 64 bits. Java uses 32 bits, so a very long interval overflows and turns purging
+/// off.
+///
+/// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` in Java ZooKeeper 3.10.
 pub(super) fn interval_in_hours(text: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 5] = [
         ("ms", 1),

@@ -11,16 +11,20 @@ const WORDS: [&str; 18] = [
 /// The four-letter commands that are allowed by default. All are read-only and have short replies, except that `stat`
 /// prints a line for each connection.
 ///
-/// The remaining commands must be enabled explicitly. `crst srst stmk` modify state. `cons dump wchc wchp` reveal
-/// client activity, and their replies grow with the number of sessions and watches. `gtmk` is of no use for monitoring.
+/// The other commands must be enabled explicitly:
+///
+/// - `crst`, `srst` and `stmk` modify state.
+/// - `cons`, `dump`, `wchc` and `wchp` reveal client activity, and their replies grow with the number of sessions and
+///   watches.
+/// - `gtmk` is of no use for monitoring.
 const HARMLESS: [&str; 10] = [
     "conf", "dirs", "envi", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchs",
 ];
 
-/// The four-letter commands that the server answers (`4lw.commands.whitelist`).
+/// The four-letter commands that the server allows (`4lw.commands.whitelist`).
 ///
-/// Java allows only `srvr` by default, so most monitoring tools do not work until the configuration is changed. zebu
-/// allows [`FourLetterWords::harmless`]. As in Java, a configured list overrides the default.
+/// zebu's default is [`FourLetterWords::harmless`], because most monitoring tools do not work with Java's default of
+/// only `srvr`. As in Java, a configured list replaces the default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FourLetterWords(BTreeSet<&'static str>);
 
@@ -31,7 +35,8 @@ impl FourLetterWords {
         Self(BTreeSet::from(WORDS))
     }
 
-    /// Allows the commands `ruok srvr stat mntr conf isro envi dirs hash wchs`.
+    /// Allows these four-letter commands: `ruok`, `srvr`, `stat`, `mntr`, `conf`, `isro`, `envi`, `dirs`, `hash` and
+    /// `wchs`.
     #[must_use]
     pub fn harmless() -> Self {
         Self(BTreeSet::from(HARMLESS))

@@ -13,8 +13,8 @@ use super::{Answer, Console, Refusal};
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Headers that mark a request as proxied. If they were not checked, anyone who can reach a proxy on this machine would
-/// be treated as a local user.
+/// Headers that mark a request as proxied. Such a request never counts as local, because a proxy on this machine may be
+/// forwarding it for a remote user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
 /// The sender of a console request. ACL checks treat the sender like a ZooKeeper client with the same IP address and
@@ -22,7 +22,7 @@ const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "v
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,
-    /// Whether the request comes directly from this machine rather than through a proxy.
+    /// Whether the caller is on this machine. Requests forwarded by a local proxy do not count.
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,

@@ -24,7 +24,7 @@ const PERSISTENT: i32 = 0;
 const SEQUENTIAL: i32 = 2;
 const CONTAINER: i32 = 4;
 
-/// Answers `POST`, `PUT` and `DELETE` requests to the `node` endpoint. The request body is the node's new data. All
+/// Handles `POST`, `PUT` and `DELETE` requests to the `node` endpoint. The request body is the node's new data. All
 /// methods take the `path` parameter. `PUT` and `DELETE` also take `version`, and `POST` takes `kind` and `access`.
 pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Caller, mut request: Request) -> Answer {
     let Some(login) = &caller.login else {
@@ -96,7 +96,8 @@ impl Change {
             }
             _ => return Err(Refusal::method()),
         };
-        // The server appends a number to a sequential node's name, so the requested path may end with a slash.
+        // Validate a sequential node's path with a digit appended, because the server will append a number. For
+        // example, `/a/` is valid for a sequential node.
         let is_sequential =
             matches!(change, Self::Create { flags: SEQUENTIAL, .. }) && path::is_valid(&format!("{path}1"));
         match path::is_valid(path) || is_sequential {

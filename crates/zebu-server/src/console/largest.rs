@@ -14,11 +14,10 @@ use crate::shared::Shared;
 const FOUND_MAX: usize = 100;
 /// Number of subtrees to show.
 const SHOWN_MAX: usize = 15;
-/// Maximum size ratio between the largest subtree and any other subtree shown. A value of 100 hides subtrees that are
-/// smaller than 1% of the largest.
+/// A subtree is not shown if the largest subtree is more than this many times its size.
 const RATIO_MAX: u64 = 100;
-/// Number of node groups to scan before releasing the tree lock. The tree stores its nodes in groups of about a
-/// thousand. Scanning this many groups takes up to a millisecond.
+/// How much of the tree to scan before releasing the tree lock, in groups of about a thousand nodes. With this value,
+/// the lock is held for up to a millisecond.
 const GROUPS_PER_LOCK: usize = 8;
 
 /// A large subtree.

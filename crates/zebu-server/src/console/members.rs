@@ -67,8 +67,8 @@ impl Members {
     }
 }
 
-/// Returns the ensemble members to show in the console. Queries the other members again if their last answers are out
-/// of date.
+/// Returns the ensemble members to show in the console. Queries the other members again if their cached status is
+/// stale.
 pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Option<Sid>, zxid: Zxid) -> Vec<Value> {
     let config = shared.membership.read().config.clone();
     let own_port = shared
@@ -114,8 +114,8 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
     places.iter().map(describe).collect()
 }
 
-/// Describes another ensemble member for the console. `known` is the member's last reported state, which may be out of
-/// date. If it disagrees with `leader` (the current leader's id), `leader` takes precedence.
+/// Describes another ensemble member for the console, based on the state that the member last reported. That state may
+/// be stale, so the `leader` argument decides which member is shown as the leader.
 fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<Sid>) -> Value {
     let is_leader = leader == Some(sid);
     let (seen, note) = match known {

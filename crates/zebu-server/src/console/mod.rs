@@ -57,9 +57,9 @@ pub(crate) struct Console {
     turns: Arc<Semaphore>,
     /// Handle to the threads that serve clients. Set once those threads have started.
     entrance: OnceLock<Entrance>,
-    /// Addresses of the client port and the secure client port, used to decide who may read data through the console.
-    /// The console listens on all addresses by default, but must not show data to a machine that cannot reach a client
-    /// port.
+    /// Addresses of the client port and the secure client port. The console shows data only to callers that could reach
+    /// one of these ports. It would otherwise expose the data more widely, because it listens on all addresses by
+    /// default.
     client_ports: Mutex<[Option<SocketAddr>; 2]>,
 }
 
@@ -81,7 +81,7 @@ impl Console {
     /// Connects the console to the threads that serve clients, so that the console can modify nodes as an ordinary
     /// client.
     pub(crate) fn set_entrance(&self, entrance: Entrance) {
-        // `set` fails only on a second call. That cannot happen, because the threads that serve clients start only
+        // Ignore the result. Setting the cell can fail only if it is already set, and this function is called only
         // once.
         let _ = self.entrance.set(entrance);
     }
@@ -92,8 +92,8 @@ impl Console {
         *self.client_ports.lock() = addresses;
     }
 
-    /// Returns which ports a client can reach, as `[client port, secure client port]`. `is_here` says whether the
-    /// client runs on the server's machine, where it can also reach loopback addresses.
+    /// Returns which ports a client can reach, as `[client port, secure client port]`. A port on a loopback address is
+    /// reachable only if the client runs on this machine (`is_here`).
     fn client_ports_of(&self, is_here: bool) -> [bool; 2] {
         let ports = *self.client_ports.lock();
         ports.map(|port| port.is_some_and(|port| is_here || !port.ip().to_canonical().is_loopback()))

@@ -18,8 +18,7 @@ use crate::shared::Shared;
 
 /// Maximum number of children per response.
 const CHILDREN_MAX: usize = 500;
-/// Maximum and default amount of node data in one response, in bytes. The default, `DATA_BYTES`, applies if the request
-/// does not specify an amount.
+/// Maximum amount of node data in one response, in bytes. Requests that do not specify a limit get up to `DATA_BYTES`.
 const DATA_BYTES_MAX: usize = 1 << 20;
 const DATA_BYTES: usize = 64 << 10;
 
@@ -91,7 +90,7 @@ fn describe(tree: &Tree, node: &NodeView<'_>, caller: &Caller) -> Value {
     })
 }
 
-/// Returns the kind of an ephemeral, container or TTL node, along with its owning session or TTL, if any.
+/// Returns a node's kind (ephemeral, container or TTL), owning session and TTL. Each is `None` if it does not apply.
 fn kind(tree: &Tree, node: &NodeView<'_>) -> (Option<&'static str>, Option<String>, Option<i64>) {
     match tree.settings().owner_rules.owner(node.stored_stat().ephemeral_owner) {
         Owner::None => (None, None, None),

@@ -9,8 +9,8 @@ use super::super::json::{Fields, Json};
 use super::fields;
 use crate::shared::{ServerRole, Shared};
 
-/// Returns the server id that admin commands show as the leader. The leader returns its own id. A learner returns the
-/// id of the server from which it receives transactions, so an observer may return a follower's id.
+/// Returns the server id that admin commands report as the leader's id. On a learner, this is the server from which the
+/// learner receives transactions. For an observer, that server may actually be a follower.
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),
@@ -25,8 +25,8 @@ pub(super) fn leader(shared: &Shared) -> Fields {
     }
     let id = leader_id(shared);
     let membership = shared.membership.read().config.clone();
-    // If `observerMasterPort` is set, an observer in Java ZooKeeper knows only one address for each server. Report only
-    // one address in that case, to match Java's output.
+    // If this server is an observer and `observerMasterPort` is set, report only the leader's first address. This
+    // matches Java ZooKeeper, where such an observer knows only one address per server.
     let addresses_max = match shared.role() {
         ServerRole::Observer if shared.config.ensemble.observer_master_port.is_some() => 1,
         _ => usize::MAX,

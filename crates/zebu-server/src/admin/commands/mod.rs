@@ -31,8 +31,8 @@ pub(super) use self::snapshot::RateLimit;
 struct Command {
     /// The primary name, then the aliases.
     names: &'static [&'static str],
-    /// Whether the command is unavailable while the server is looking for a leader. As in Java, a leader answers even
-    /// if it accepts no clients itself (`leaderServes=no`).
+    /// Whether the command requires the server to be in service, and so fails during a leader election. As in Java, a
+    /// leader counts as in service even if it accepts no clients (`leaderServes=no`).
     needs_service: bool,
     access: Access,
     work: Work,
@@ -154,7 +154,7 @@ impl Answer {
     }
 }
 
-/// Answers a request for the command `name`, or for the list of commands if `name` is empty.
+/// Handles a request for the command `name`, or for the list of commands if `name` is empty.
 pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Response {
     const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, TRACE, OPTIONS");
     match request.method {
@@ -285,8 +285,8 @@ async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Re
     Some(Answer::Fields(fields))
 }
 
-/// Returns an HTML page with links to all commands. Java ZooKeeper sends this page without a content type and lets
-/// browsers guess it.
+/// Returns an HTML page with links to all commands. Unlike Java ZooKeeper, zebu sets a content type, so that browsers
+/// do not have to guess.
 fn list(command_url: &str) -> Response {
     let link = |command: &Command| {
         let name = command.names[0];

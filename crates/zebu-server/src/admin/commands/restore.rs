@@ -49,8 +49,8 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
         let error = format!("The system refused to start another thread: {error}");
         return Answer::failure(StatusCode::INTERNAL_SERVER_ERROR, error);
     }
-    // Read the whole body even if the restore thread has already rejected the snapshot. Otherwise, the client would be
-    // unable to read the response.
+    // Read the whole request body even if the snapshot has already been rejected. Otherwise, the client's upload would
+    // fail before the client could read the error response.
     let mut is_complete = true;
     while let Some(portion) = request.body.next().await {
         match portion {

@@ -53,8 +53,8 @@ pub(super) fn environment(_: &Shared) -> Fields {
         .into()
 }
 
-/// Answers the `system_properties` command. zebu has no JVM, so it returns information about the machine and the
-/// process. Java ZooKeeper returns all JVM system properties, including any passwords.
+/// Handles the `system_properties` command. Java ZooKeeper returns all JVM system properties, including any passwords.
+/// zebu has no JVM, so it returns only information about the machine and the process.
 pub(super) fn system_properties(_: &Shared) -> Fields {
     let is_property = |name: &str| ["java.", "os.", "user."].iter().any(|start| name.starts_with(start));
     let values = environment::values().into_iter();
@@ -118,7 +118,7 @@ pub(super) fn reset(shared: &Shared) -> Fields {
     Vec::new()
 }
 
-/// Answers the `monitor` command. Returns the same metrics as the four-letter command `mntr`, but without the `zk_`
+/// Handles the `monitor` command. Returns the same metrics as the four-letter command `mntr`, but without the `zk_`
 /// prefix on their names.
 pub(super) fn monitor(shared: &Shared) -> Fields {
     let values = metrics::values(shared).into_iter();

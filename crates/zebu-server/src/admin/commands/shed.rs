@@ -47,8 +47,8 @@ fn percentage(body: &[u8]) -> Result<u64, &'static str> {
     percentage.ok_or("Percentage must be between 0 and 100")
 }
 
-/// Closes the given percentage of client connections, regardless of their age, and returns how many were closed. The
-/// clients' sessions stay valid.
+/// Closes the given percentage of client connections, and returns how many were closed. Old and new connections are
+/// equally likely to be chosen. The clients' sessions stay valid.
 fn close(shared: &Shared, percentage: u64) -> u64 {
     let mut count = 0;
     let mut sum = random_seed() % 100;

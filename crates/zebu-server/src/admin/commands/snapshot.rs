@@ -46,8 +46,7 @@ impl RateLimit {
         is_allowed
     }
 
-    /// Returns whether the rate-limited action may run again. This is the case if `interval` has passed since the
-    /// action last ran, or if the action has never run.
+    /// Returns whether the rate limit allows the action, which it does unless the action ran less than `interval` ago.
     pub(super) fn is_over(&self) -> bool {
         self.last.lock().is_none_or(|last| last.elapsed() > self.interval)
     }

@@ -1,5 +1,4 @@
-//! Splits a shell file into commands and words. Understands only as much of the shell language as is needed to find
-//! assignments.
+//! Splits a shell script into commands and words. Supports only as much shell syntax as is needed to find assignments.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -72,9 +71,9 @@ impl Word {
         }
     }
 
-    /// Finds the `${name:=value}` and `${name=value}` references in this word, which assign a default to a variable.
-    /// Yields the variable's name, a flag, and the default. The flag is `true` for `:=`, which assigns if the variable
-    /// is unset or empty. It is `false` for `=`, which assigns only if the variable is unset.
+    /// Yields `(name, or_empty, value)` for each `${name=value}` or `${name:=value}` in this word. Both forms assign
+    /// `value` to the variable if it is unset. `or_empty` is `true` for the `:=` form, which also assigns if the
+    /// variable is empty.
     pub(super) fn defaults(&self) -> impl Iterator<Item = (&str, bool, &[Part])> {
         self.parts.iter().filter_map(|part| match part {
             Part::Variable {
@@ -98,8 +97,8 @@ impl Word {
         }
     }
 
-    /// Splits an assignment into (name, flag, value). The flag is `true` for an append (`+=`). Returns `None` if the
-    /// word is not an assignment.
+    /// Splits an assignment into `(name, is_append, value)`, where `is_append` is `true` for `+=`. Returns `None` if
+    /// the word is not an assignment.
     pub(super) fn assignment(&self) -> Option<(&str, bool, Vec<Part>)> {
         let Some(Part::Text(first)) = self.parts.first() else {
             return None;
@@ -129,7 +128,7 @@ impl Word {
     }
 }
 
-/// Iterates over the commands of a shell file.
+/// Iterates over the commands of a shell script.
 pub(super) struct Lexer<'a> {
     chars: Peekable<Chars<'a>>,
     line: u32,
@@ -360,8 +359,8 @@ impl<'a> Lexer<'a> {
 
     fn until_brace(&mut self, depth: u32) -> Vec<Part> {
         let mut builder = Builder::default();
-        // Nested `${...}` references are parsed recursively up to `DEPTH_MAX`. Beyond that depth, they are treated as
-        // plain text, and `open` counts their braces to find the `}` that ends the current reference.
+        // Number of unclosed braces. Normally this stays at 1, because nested `${...}` references are parsed
+        // recursively. Beyond `DEPTH_MAX`, the lexer stops recursing and finds the closing `}` by counting braces.
         let mut open = 1_u32;
         while let Some(c) = self.next_char() {
             match c {

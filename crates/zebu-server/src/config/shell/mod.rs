@@ -1,10 +1,11 @@
-//! Reads the assignments in a shell file without running a shell.
+//! Reads the variable assignments in a shell script without running a shell.
 //!
-//! ZooKeeper's start scripts source `zookeeper-env.sh` and `java.env`, which contain JVM options, including system
-//! properties. These files are nearly always plain lists of assignments. This module evaluates them as a shell would,
-//! handling quotes, variable references and line continuations. It never guesses the result of a command, a condition
-//! or anything else that needs a real shell. Instead, it either puts [`UNKNOWN`] in the value or reports the line as a
-//! [`Doubt`].
+//! ZooKeeper's start scripts source `zookeeper-env.sh` and `java.env` to obtain JVM options, including system
+//! properties. These files are nearly always plain lists of assignments, which this module evaluates as a shell would.
+//! It handles quotes, variable references and line continuations.
+//!
+//! Commands and conditionals need a real shell, and this module never guesses their results. It either puts the
+//! placeholder [`UNKNOWN`] in the affected value, or reports that the line could not be evaluated (see [`Doubt`]).
 
 mod lexer;
 
@@ -12,7 +13,8 @@ use std::collections::BTreeMap;
 
 use self::lexer::{Command, Joined, Lexer, Operator, Part, Word};
 
-/// Placeholder for the part of a value that only a shell could compute. Shell variables cannot contain this character.
+/// Placeholder for any part of a value that zebu cannot evaluate without running a shell. NUL is safe to use, because a
+/// real shell variable never contains it.
 pub(super) const UNKNOWN: char = '\0';
 
 /// Maximum length of a value. Without a limit, a short file could exhaust memory, because each line can double a value
@@ -34,7 +36,7 @@ const SET_BY_SCRIPTS: [&str; 10] = [
     "RANDOM",
 ];
 
-/// Values of all variables, as assigned by the shell files read so far.
+/// Values of all variables, as assigned by the scripts read so far.
 pub(super) struct Variables<'a> {
     assigned: BTreeMap<String, Assigned>,
     /// Looks up an environment variable.
@@ -47,13 +49,13 @@ pub(super) struct Variables<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assigned {
     pub(super) value: String,
-    /// Index of the shell file that last assigned this variable. Files are numbered in the order they are read.
+    /// Index of the script that last assigned this variable. Scripts are numbered in the order they are read.
     pub(super) file: usize,
     /// Line number, starting from 1.
     pub(super) line: u32,
 }
 
-/// A line that may assign a variable, but that only a shell could evaluate.
+/// A script line that may assign a variable, but that zebu cannot evaluate without running a shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Doubt {
     /// Line number, starting from 1.
@@ -75,8 +77,8 @@ impl<'a> Variables<'a> {
         self.assigned.get(name)
     }
 
-    /// Performs the assignments in a shell file. `watched` names the variables that the caller needs. Returns the lines
-    /// that might change one of those variables but cannot be evaluated without a real shell.
+    /// Evaluates the variable assignments in a shell script. Returns the lines that could not be evaluated and might
+    /// change a variable listed in `watched`.
     pub(super) fn source(&mut self, text: &str, watched: &[&str]) -> Vec<Doubt> {
         let mut reader = Reader {
             variables: self,
@@ -165,7 +167,7 @@ impl Reader<'_, '_> {
                     "the value has blanks but no quotes, so a shell does not assign it",
                 );
             }
-            // Ignore assignments that prefix an ordinary command, because they apply only to that command.
+            // Ignore assignments that precede a command, as in `A=1 command`, because they apply only to that command.
             Some(_) => {}
         }
     }
@@ -185,7 +187,7 @@ impl Reader<'_, '_> {
         words
     }
 
-    /// Performs the assignments in variable references such as `${NAME:=value}`. They can occur in any command.
+    /// Assigns default values for references of the form `${NAME:=value}`, which can appear in any command.
     fn assign_defaults(&mut self, words: &[Word], is_certain: bool) {
         for word in words {
             for (name, or_empty, value) in word.defaults() {
@@ -233,9 +235,9 @@ impl Reader<'_, '_> {
         }
     }
 
-    /// Handles a conditional assignment, such as one inside an `if`. Without a shell, there is no way to know whether
-    /// it runs. For a variable in `watched`, ignores the assignment and reports the line. For any other variable, marks
-    /// the value as unknown.
+    /// Handles an assignment that may or may not run, such as one inside an `if`, whose condition zebu cannot evaluate.
+    /// If the caller needs the variable (it is in `watched`), the assignment is ignored and reported. Otherwise, the
+    /// variable's value is marked as unknown.
     fn doubt_about(&mut self, name: &str, line: u32) {
         if self.watched.contains(&name) {
             self.doubt(

@@ -4,8 +4,8 @@ use super::super::value::{INT_MAX, Set};
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, used};
 
-/// Parses the URL path under which the admin server serves its commands. Other admin pages, such as `/console`, have
-/// their own paths.
+/// Parses `admin.commandURL`, the URL prefix for admin commands. The prefix does not apply to other admin pages, such
+/// as `/console`.
 fn command_url(text: &str) -> Option<String> {
     let path = text.trim_end_matches('/');
     let is_path = path.len() > 1 && path.starts_with('/') && !path.contains(['?', '#', '%']);

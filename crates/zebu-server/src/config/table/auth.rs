@@ -6,8 +6,9 @@ use super::super::value::Set;
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
 
-/// Error message text that lists the allowed authentication providers: those built into Java ZooKeeper. Any other
-/// provider prevents startup, because running without it would leave the data that it protects open to everyone.
+/// The supported authentication providers, as listed in error messages. They are the ones built into Java ZooKeeper.
+/// The server refuses to start if any other provider is configured, because ignoring the provider would leave data
+/// unprotected.
 const PROVIDERS: &str = "a provider of org.apache.zookeeper.server.auth (SASL, X509, Digest, IP or Ensemble), because zebu cannot load \
     other Java classes";
 

@@ -51,16 +51,16 @@ pub(super) enum Meaning {
     Used(Set),
     /// The key is part of the member list.
     Membership,
-    /// Java ZooKeeper supports the key, but zebu does not. The server can safely ignore the key, and reports it in a
-    /// notice. `quiet` lists the values that need no notice, because zebu already behaves that way.
+    /// A Java ZooKeeper key that zebu does not support but can safely ignore. Setting it produces a notice, except for
+    /// the values in the `quiet` list, which match what zebu does anyway.
     NotYet {
         what: &'static str,
         quiet: &'static [&'static str],
     },
     /// The key is accepted, but has no effect. Its value is still validated if `set` provides a parser.
     Nothing { why: &'static str, set: Option<Set> },
-    /// A misspelled key from Java ZooKeeper's documentation. Java itself ignores it; zebu treats it as an alias for the
-    /// key given here.
+    /// A key that is misspelled in Java ZooKeeper's documentation. Java ignores the misspelled key, but zebu accepts it
+    /// as an alias. The field holds the correct spelling.
     DeadSpelling(&'static str),
 }
 
@@ -146,7 +146,7 @@ pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
 pub(super) const PREFIX: &str = "zookeeper.";
 
 impl Key {
-    /// Returns whether this row stands for a group of keys that includes `key`. Such rows have names ending in `.N`.
+    /// Returns whether this row is a pattern that matches `key`. For example, the row `server.N` matches `server.1`.
     fn covers(&self, key: &str) -> bool {
         self.name
             .strip_suffix('N')
@@ -194,8 +194,8 @@ const fn flag(name: &'static str, property: PropertyName, set: fn(&mut Draft, bo
     used(name, property, Set::Flag(set))
 }
 
-/// Defines a configuration key that turns a security feature on or off. Only `true` and `false` are accepted. Java
-/// ZooKeeper treats any other value as `false`, which silently disables the feature.
+/// Defines a configuration key that turns a security feature on or off. Any value other than `true` or `false` is an
+/// error. This is stricter than Java ZooKeeper, where a typo silently disables the feature.
 const fn switch(name: &'static str, set: fn(&mut Draft, bool)) -> Key {
     used(name, PropertyName::Prefixed, Set::Switch(set))
 }

@@ -117,7 +117,7 @@ fn add_super_user(draft: &mut Draft, name: &str) -> Option<()> {
     Some(())
 }
 
-/// Stores `text` in the configuration field `value`. If `text` is empty, the field keeps its default.
+/// Overwrites a configuration field with `text`, unless `text` is empty.
 fn replace(value: &mut String, text: &str) -> Option<()> {
     if !text.is_empty() {
         text.clone_into(value);
@@ -125,8 +125,8 @@ fn replace(value: &mut String, text: &str) -> Option<()> {
     Some(())
 }
 
-/// Extracts a file path from the value of a JVM system property. The value may be a `file:` URL. A leading `=` (as in
-/// `-Dname==FILE`) is removed; in Java, it means that no other file is read.
+/// Extracts a file path from a JVM system property, which may hold a path or a `file:` URL. Ignores a leading `=`, as
+/// in `-Dname==FILE`, which is Java's syntax for "read only this file".
 fn file_of_jvm(text: &str) -> Option<PathBuf> {
     let text = text.strip_prefix('=').unwrap_or(text);
     let path = text.strip_prefix("file:").unwrap_or(text);

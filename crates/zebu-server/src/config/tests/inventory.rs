@@ -155,7 +155,8 @@ fn every_documented_key_is_in_the_table_as_line_and_as_property() {
     assert_eq!(by_key("server.12").map(|row| row.name), Some("server.N"));
 }
 
-/// Every documented key must change the configuration, cause a notice that names the key, or be rejected.
+/// No documented key may be silently ignored: setting it must change the configuration, produce a notice that names the
+/// key, or cause an error.
 #[test]
 fn every_documented_name_has_an_effect() {
     let tls = names(TLS).into_iter();
@@ -409,8 +410,8 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "quorum.auth.kerberos.servicePrincipal" = "\"zkquorum/localhost\"" at ensemble.sasl.service_principal;
 };
 
-/// Keys that are exempt from the comparison with Java's defaults. Each of them has no default, has a default that is
-/// not stored in a `Config` field, or has a value that is validated but never used.
+/// Keys that are omitted from the `DEFAULTS` table. A key is listed here if it has no default, if its default is not
+/// stored in a `Config` field, or if its value is validated but never used.
 const WITHOUT_DEFAULT: &str = "clientPort clientPortAddress dataDir dataLogDir 4lw.commands.whitelist electionAlg log.dir \
     ssl.authProvider ssl.quorum.context.supplier.class";
 

@@ -47,7 +47,7 @@ pub(super) fn value() -> impl Strategy<Value = String> {
             "ruok,,",
         ])
         .prop_map(str::to_owned),
-        // Generate no letters: a string without letters is never a host name, so the test sends no DNS queries.
+        // Omit ASCII letters, so that a random string is unlikely to be the name of a real host.
         "[0-9:;|.,\\[\\]é -]{0,20}",
     ]
 }

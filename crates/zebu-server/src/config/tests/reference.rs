@@ -15,8 +15,8 @@ use crate::generated_page::{self, path_of};
 /// Placeholder shown in the documentation for a key that has no default value.
 const NO_DEFAULT: &str = "–";
 
-/// Returns a Markdown section with a table of keys. `reason` returns an explanation for each key, and keys with the
-/// same explanation share a row. A key is omitted if `reason` returns `None`.
+/// Returns a Markdown section with a table that groups keys by their explanation. The `reason` callback returns each
+/// key's explanation, or `None` to omit the key.
 fn by_reason(title: &str, reason: impl Fn(&Meaning) -> Option<&'static str>) -> String {
     let mut rows: Vec<(&str, Vec<&Key>)> = Vec::new();
     for key in keys() {
@@ -42,8 +42,8 @@ fn section(title: &str, head: &str, rows: impl Iterator<Item = String>) -> Strin
     }
 }
 
-/// Returns a key's default as it would be written in `zoo.cfg`. Checks that setting this value is equivalent to
-/// omitting the key, so the documentation cannot show a wrong default.
+/// Returns a key's default as it would be written in `zoo.cfg`. To keep wrong defaults out of the documentation, also
+/// checks that setting the key to this value has the same effect as omitting it.
 fn default_of(key: &Key, defaults: &Config) -> String {
     let debug = DEFAULTS.iter().find(|(name, ..)| *name == key.name);
     let debug = debug.map_or("", |(_, debug, _)| debug);
@@ -65,7 +65,8 @@ fn default_of(key: &Key, defaults: &Config) -> String {
         Some(Set::Count { range: [low, high], .. }) if low == high => texts = vec![low.to_string()],
         _ => {}
     }
-    // The configuration may store the value in a different unit than `zoo.cfg`, for example in bytes instead of KiB.
+    // Also try the number converted to KiB, MiB and GiB, because `Config` stores some sizes in bytes that `zoo.cfg`
+    // gives in a larger unit.
     if let Ok(number) = plain.parse::<u64>() {
         texts.extend([1 << 10, 1 << 20, 1 << 30].map(|unit| (number / unit).to_string()));
     }
@@ -81,9 +82,9 @@ fn default_of(key: &Key, defaults: &Config) -> String {
             && try_load(&line, &SystemProperties::default()).is_ok_and(|loaded| {
                 let file = defaults.file.clone();
                 let config = Config { file, ..loaded.config };
-                // A value counts as the default if setting it leaves the configuration unchanged. Exclude invalid
-                // values that the server merely replaced with the default. The server reports those with a notice that
-                // says "using ...".
+                // A value counts as the default if setting it leaves the configuration unchanged. An invalid value
+                // would pass that test too, because the server falls back to the default. So also check that there is
+                // no fallback notice ("using ...").
                 config == *defaults && !loaded.notices.iter().any(|notice| notice.contains("using"))
             })
     };

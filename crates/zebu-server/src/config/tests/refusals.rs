@@ -67,7 +67,8 @@ fn invalid_value_is_refused_with_its_line_and_the_allowed_values() {
     }
 }
 
-/// Lines copied from web pages often contain invisible characters, yet look valid in any editor.
+/// Error messages must reveal invisible characters. Lines copied from web pages often contain them, yet look valid in
+/// any editor.
 #[test]
 fn invisible_characters_are_shown_in_errors() {
     for (line, shown, character) in [
@@ -143,8 +144,7 @@ fn missing_required_keys_are_refused() {
 
 #[test]
 fn unresolvable_host_name_is_refused() {
-    // One label of this host name has more than 63 characters. The name is therefore invalid, and the test sends no DNS
-    // query.
+    // A DNS label is limited to 63 characters, so resolving this name fails without any network access.
     let name = "x".repeat(64);
     let refused = refusal(&format!("clientPortAddress={name}"));
     let expected = format!("zoo.cfg:3: clientPortAddress={name}: the name has no address: ");
@@ -181,8 +181,8 @@ fn unsupported_settings_are_reported_if_ignoring_them_is_safe() {
     );
 }
 
-/// A value with line breaks must not add lines to the log. Fuzzing showed that quoted words and escape sequences can
-/// produce such values.
+/// Line breaks in a configuration value must be escaped in the log, so that the value cannot forge log lines. Fuzzing
+/// showed that a line break can get into a value through quoting or an escape sequence.
 #[test]
 fn text_from_outside_cannot_add_log_lines() {
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Tests system properties that are set in shell files, as read by Java's start scripts.
+//! Tests system properties that are set in shell scripts such as `java.env`.
 
 use std::fs;
 

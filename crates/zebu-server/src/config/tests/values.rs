@@ -344,9 +344,10 @@ fn every_line_changes_only_its_own_field() {
         expected.file.clone_from(&loaded.config.file);
         change(&mut expected);
         assert_eq!(loaded.config, expected, "{line}");
-        // Most lines must load without any notice. One notice is allowed for `clientPort` and `dataDir`, which
-        // duplicate lines in the base configuration. One is also allowed for keys that have no effect in zebu, and for
-        // keys that Java reads only as system properties.
+        // Expect no notices, except that one is allowed if the key:
+        // - is `clientPort` or `dataDir`, which the base configuration already sets;
+        // - has no effect in zebu; or
+        // - is read by Java only as a system property.
         let key = key_of(line);
         let is_used = table::by_key(key)
             .is_some_and(|row| matches!(row.meaning, Meaning::Used(_)) && row.property != table::PropertyName::Bare);
