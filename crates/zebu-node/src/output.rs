@@ -39,14 +39,15 @@ pub enum Chunk {
     Owned(Vec<u8>),
     /// A node's data.
     Shared(Value),
-    /// Reference-counted bytes that are not stored in the tree, such as a piece of a long list of children. These bytes
-    /// take up extra memory, so `Rope::copied` counts them as output memory, even if several replies share them.
+    /// Reference-counted bytes that do not belong to the tree, such as part of an encoded list of children. Unlike
+    /// znode data, these bytes exist only for the sake of the output, so `Rope::copied` includes them in its total,
+    /// even if several replies share them.
     Counted(Value),
 }
 
 impl Chunk {
-    /// Frees memory by dropping the chunk's first `offset` bytes, but only if the remaining bytes fill a small part of
-    /// the buffer. Returns the offset at which the remaining bytes now start.
+    /// Frees memory by discarding the first `offset` bytes, if the rest of the chunk would fit in a much smaller
+    /// buffer. Returns the new offset: 0 if the bytes were discarded, otherwise `offset`.
     #[must_use]
     pub fn shrink(&mut self, offset: usize) -> usize {
         match self {
@@ -105,8 +106,8 @@ impl Rope {
             end_frame(&mut self.tail, start);
             return;
         }
-        // The payload added a large value by reference, which moved the contents of `tail` into a chunk. That chunk now
-        // holds the frame's length prefix, so write the length there.
+        // The frame's length prefix is no longer in `tail`: it was moved into a chunk when `payload` appended a large
+        // value by reference. Fill in the length in that chunk.
         let len = i32::try_from(self.len() - len_before - 4).unwrap_or(i32::MAX);
         if let Some(Chunk::Owned(bytes)) = self.chunks.get_mut(chunk - self.taken) {
             bytes[start..start + 4].copy_from_slice(&len.to_be_bytes());
@@ -140,7 +141,7 @@ impl Rope {
     /// Takes the next piece to be written.
     pub fn take_chunk(&mut self) -> Option<Chunk> {
         let Some(chunk) = self.chunks.pop_front() else {
-            // Usually `chunks` is empty, and all bytes are in the tail.
+            // This is the common case: there are no queued chunks, so any pending output is in the `tail` buffer.
             if self.tail.is_empty() {
                 return None;
             }
@@ -187,8 +188,8 @@ impl Rope {
         while self.taken + self.chunks.len() > mark.chunks {
             let Some(chunk) = self.chunks.pop_back() else { return };
             self.chunk_bytes -= chunk.as_ref().len();
-            // Restore `tail`. The bytes that it held when `mark` was created have since moved into the first chunk
-            // after the mark. That chunk is the last one this loop pops, so it ends up as `tail`.
+            // Make each popped chunk the new `tail`. Only the last assignment matters: that chunk holds the bytes that
+            // were in `tail` when `mark` was created.
             self.tail = match chunk {
                 Chunk::Owned(bytes) => bytes,
                 Chunk::Shared(value) => {

@@ -32,7 +32,8 @@ impl Punctuality {
         }
     }
 
-    /// Returns when to run work scheduled for `due`. This may be later than `due` if the process has just been paused.
+    /// Returns the time at which to run work that was scheduled for `due`. This is `due` itself, unless the process was
+    /// just paused and needs time to read its backlog of messages first.
     #[must_use]
     pub fn postpone(&self, due: Millis) -> Millis {
         self.catches_up_until.map_or(due, |until| until.max(due))

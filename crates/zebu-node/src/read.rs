@@ -1,4 +1,4 @@
-//! Answers requests, such as reads, that only need the current tree and do not create a transaction.
+//! Handles reads and other requests that can be served from the current tree without a transaction.
 
 use alloc::borrow::Cow;
 use alloc::string::String;
@@ -18,7 +18,7 @@ use crate::connection::Connection;
 use crate::output::Rope;
 use crate::watch::{WatchMode, WatchTable, event_frame};
 
-/// The applied state: the tree after the last applied transaction.
+/// This server's copy of the tree, as of the last applied transaction.
 pub struct Replica {
     pub(crate) tree: Tree,
     is_serving: bool,
@@ -52,20 +52,21 @@ pub enum After {
     Close,
 }
 
-/// Limit on the bytes copied into a multiRead reply, as a multiple of the maximum frame length. Without a limit, a
-/// small request could produce a huge reply by reading one large znode many times. The largest single result is not
-/// counted, because a plain getChildren request could return that much anyway.
+/// Limit on the bytes copied into a multiRead reply, as a multiple of the maximum frame length.
 ///
-/// Java ZooKeeper has no such limit and can run out of memory, even though its clients by default reject any reply
-/// longer than the maximum frame length.
+/// Without a limit, a small request could exhaust the server's memory by reading the same znode many times. The largest
+/// result in the reply is exempt, because the client could fetch it with a plain getChildren anyway.
+///
+/// Java ZooKeeper has no such limit. It can run out of memory building a reply that its own clients would, by default,
+/// reject as too long.
 const MULTI_READ_FACTOR: usize = 4;
 
-/// Maximum length of a multiRead reply. This is well below the most that a frame's length prefix can express
-/// (`i32::MAX`), because the limit is only checked after each result has been appended.
+/// Maximum length of a multiRead reply. The length is checked only after each result is appended, so a reply can
+/// briefly exceed this limit. The limit is therefore well below the longest possible frame (`i32::MAX` bytes).
 const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
-/// Maximum number of watches that one call to `Replica::read_set_watches` re-registers. Writes are blocked during that
-/// call, but registering this many watches takes less than a millisecond, even if the watch table holds millions.
+/// Maximum number of watches re-registered per call to `Replica::read_set_watches`. The call blocks writes, so this
+/// limit keeps it under a millisecond, even if the table holds millions of watches.
 const WATCHES_PER_PORTION: usize = 256;
 
 /// The result of one call to [`Replica::read_set_watches`].
@@ -129,8 +130,7 @@ impl Replica {
         self.tree.last_zxid().max(Zxid(self.led_from.load(Ordering::Relaxed)))
     }
 
-    /// Replaces the tree and returns the old one. Dropping it can take a long time, so the caller chooses when to do
-    /// so.
+    /// Replaces the tree. Returns the old tree so that the caller can choose when to drop it, which can be slow.
     pub const fn replace(&mut self, tree: Tree) -> Tree {
         core::mem::replace(&mut self.tree, tree)
     }
@@ -141,17 +141,17 @@ impl Replica {
         &self.tree
     }
 
-    /// Returns a mutable reference to the tree, so that the caller can begin or end the point-in-time view from which a
-    /// snapshot is written. To apply transactions, use [`Node::commit`](crate::Node::commit) instead.
+    /// Returns a mutable reference to the tree, for example to start a snapshot. To apply transactions, use
+    /// [`Node::commit`](crate::Node::commit) instead.
     pub const fn tree_mut(&mut self) -> &mut Tree {
         &mut self.tree
     }
 
-    /// Answers a request that is not a write. Appends the reply to `out`, after the events that must precede it.
+    /// Executes a request that is not a write. Appends the reply to `out`, after any watch events that must precede it.
     ///
-    /// The caller must keep the replica borrowed until it has queued `out`, and must queue `out` before any later
-    /// output for the connection. Otherwise, the zxid in the header, the data and the registered watch might reflect
-    /// different states.
+    /// The caller must queue `out` for sending before it releases the replica, and before it queues any later output
+    /// for the connection. Otherwise a write could intervene, and the client could see the reply's zxid, its data and
+    /// the new watch reflect different states of the tree.
     pub fn read<C: Connection>(
         &self,
         watches: &impl WatchAccess<C>,
@@ -185,9 +185,10 @@ impl Replica {
         After::Open
     }
 
-    /// Estimates the size in bytes of the child list or ACL that a read request would return. The rest of a reply is
-    /// ignored because it needs little memory: the other fields are short, and large znode data is shared with the
-    /// tree.
+    /// Estimates the size in bytes of the child list or ACL that a read request would return.
+    ///
+    /// These are the only parts of a reply that can take much memory: large znode data is shared with the tree, and all
+    /// other fields are short.
     ///
     /// Returns 0 if the reply contains no child list or ACL. Returns `None` if the size exceeds `bytes_max`, or if the
     /// znode has too many children to read in one call.
@@ -229,10 +230,12 @@ impl Replica {
         (node.children_count() > LONG_LIST).then(|| path.into_owned())
     }
 
-    /// Like [`Replica::read`], but reads a long list of children over several calls. Use it when [`Replica::long_list`]
-    /// returns a path. `listing` collects the child names read so far. Each call adds more names and returns whether
-    /// the request has been answered. Until then, nothing is sent and no watch is registered. Call again with the same
-    /// `listing`, and unlock the replica between calls so that writes can proceed.
+    /// Like [`Replica::read`], but spreads the work of listing many children over several calls. Use this when
+    /// [`Replica::long_list`] returns a path.
+    ///
+    /// Each call adds more child names to `listing`. Only the final call writes the reply, registers any watch, and
+    /// returns `true`. Until then, keep calling with the same `listing`, and unlock the replica between calls so that
+    /// writes can proceed.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the list")]
     pub fn read_long_list<C: Connection>(
         &self,
@@ -370,8 +373,8 @@ impl Replica {
                 }
                 out.reply(ok, |_| {});
             }
-            // If SASL is not configured, Java ZooKeeper answers a SASL request with success and a null token, so do the
-            // same. The client then continues without SASL.
+            // SASL is not configured. Like Java ZooKeeper, reply with success and a null token, which makes the client
+            // continue without SASL.
             Request::Sasl { .. } => out.reply(ReplyHeader::ok(xid, Zxid::ZERO), |out| out.buffer(None)),
             // `SetWatches` is handled by `read`.
             Request::SetWatches(_)
@@ -395,7 +398,7 @@ impl Replica {
         Ok(node)
     }
 
-    /// Returns the node for an exists request. Unlike other reads, exists can also watch a node that does not exist.
+    /// Looks up the node for an `exists` request. Unlike other reads, `exists` can set a watch on a missing node.
     fn existing<C: Connection>(
         &self,
         reader: &Reader<'_, C>,
@@ -440,10 +443,11 @@ impl Replica {
         Ok((acl, node))
     }
 
-    /// Appends the results of a multiRead to `out`. Returns `false` if the reply grows too large. There are two limits:
-    /// `MULTI_READ_BYTES_MAX` for the total length, and `copied_max` for the bytes that are copied rather than shared
-    /// with the tree. The second limit ignores the largest single result, because an ordinary read could return that
-    /// much anyway.
+    /// Appends the results of a multiRead to `out`. Returns `false` if the reply exceeds either of these limits:
+    ///
+    /// - `MULTI_READ_BYTES_MAX` limits the total length.
+    /// - `copied_max` limits the bytes that are copied rather than shared with the tree. The largest result is exempt,
+    ///   because the client could fetch it with an ordinary read anyway.
     fn multi_read<C>(
         &self,
         reader: &Reader<'_, C>,
@@ -484,12 +488,13 @@ impl Replica {
         true
     }
 
-    /// Re-registers the watches of a client that has reconnected, one batch of paths per call. Each call starts at
-    /// `position` and advances it past the batch. Keep calling until the request is answered. Unlock the replica
-    /// between calls so that writes can proceed. For other read requests, see [`Replica::read`].
+    /// Re-registers the next batch of watches for a client that has reconnected, and advances `position` past that
+    /// batch. For other read requests, see [`Replica::read`].
     ///
-    /// The tree may change between calls. If a node changes after its watch is registered, the watch fires as usual.
-    /// Earlier changes are detected at registration, by comparison with the client's last zxid.
+    /// Call this repeatedly until the reply has been written, and unlock the replica between calls so that writes can
+    /// proceed. The client misses no events because of those writes. If a node changes after its watch is registered,
+    /// the watch fires as usual. If it changes earlier, this function detects the change by comparing the node with the
+    /// last zxid that the client saw.
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the position")]
     pub fn read_set_watches<C: Connection>(
         &self,

@@ -173,12 +173,13 @@ impl SessionTracker {
         }
     }
 
-    /// Returns the next session that has expired by `now`, and marks it as closing without removing it from the
-    /// tracker. A session does not expire while its client is waiting for a reply from this server. At every tick, call
-    /// this function repeatedly until it returns `None`.
+    /// Returns the next session that has expired by `now`. On every tick, call this until it returns `None`.
     ///
-    /// Decrements `budget` for each session examined, and stops when it reaches zero. In that case, use
-    /// [`SessionTracker::is_due`] to find out whether more sessions need examining.
+    /// The returned session is marked as closing, but stays in the tracker. A session never expires while its client is
+    /// waiting for a reply from this server.
+    ///
+    /// Each session examined costs one unit of `budget`. This function also returns `None` when the budget runs out, so
+    /// use [`SessionTracker::is_due`] to find out whether any work remains.
     pub(crate) fn next_expired(
         &mut self,
         now: Millis,
@@ -205,8 +206,9 @@ impl SessionTracker {
             if is_waiting(session) {
                 tracked.handle.touch(now);
             }
-            // Sessions are grouped into buckets by expiry time. Client activity does not move a session right away. The
-            // session moves to its new bucket only when the old one expires.
+            // The client may have been active since the session was put in this expiry bucket, because activity does
+            // not move sessions between buckets. If the deadline has been extended, move the session to its new bucket
+            // now.
             let bucket = bucket_end(tracked.handle.deadline(), self.tick_ms).0;
             if bucket > now.0 {
                 tracked.bucket = bucket;
@@ -227,9 +229,10 @@ impl SessionTracker {
         self.buckets.first_key_value().is_some_and(|(first, _)| *first <= now.0)
     }
 
-    /// Records that the server kept serving clients for `ms` milliseconds while the expiry check was delayed. Without
-    /// this call, a long gap between calls to [`SessionTracker::next_expired`] is taken to mean that the whole process
-    /// was paused, and every session gets extra time.
+    /// Records that the expiry check was delayed by `ms` milliseconds, but that clients were still being served.
+    ///
+    /// Without this call, [`SessionTracker::next_expired`] would conclude from the delay that the whole process had
+    /// been paused, and would extend every session.
     pub(crate) fn were_served(&mut self, ms: u64) {
         self.checked_at = self.checked_at.map(|at| at.plus(ms));
     }
@@ -247,8 +250,8 @@ impl SessionTracker {
         }
     }
 
-    /// Returns up to `count` sessions in id order, starting after `after`. Use this to list all sessions without
-    /// blocking the node for long.
+    /// Returns up to `count` sessions with ids greater than `after`, in id order. Use this to list all sessions in
+    /// batches, so that other work is not blocked for long.
     pub fn page(&self, after: Option<SessionId>, count: usize) -> impl Iterator<Item = &Arc<SessionHandle>> + '_ {
         self.sessions
             .range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))

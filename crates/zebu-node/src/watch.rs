@@ -1,13 +1,13 @@
 //! Watches: which clients are notified of which changes.
 //!
-//! A watch belongs to a connection, not to a session. It ends with the connection, and the client registers it again on
-//! the next connection. As in Java ZooKeeper, there are *data* watches (from exists, getData, addWatch) and *child*
-//! watches (from getChildren, and from addWatch in its non-recursive mode). A connection can watch a path in several
-//! modes independently.
+//! A watch belongs to a connection, not to a session, so a client must register its watches again after reconnecting.
+//! As in Java ZooKeeper, there are *data* watches (set by exists, getData and addWatch) and *child* watches (set by
+//! getChildren and by a non-recursive addWatch). A connection can watch a path in several modes independently.
 //!
-//! A client may have millions of watches, and 100,000 clients may watch the same path. The cost of a call therefore
-//! depends only on the number of watches it touches or fires. Records are stored in tables that grow in small steps
-//! ([`table`]), and a closed connection's watches are removed by later calls to [`WatchTable::sweep`].
+//! A client may have millions of watches, and 100,000 clients may watch the same path. To avoid long pauses, an
+//! operation's cost must depend only on the watches that it touches or fires, not on the total number. For this reason,
+//! the tables grow incrementally ([`table`]), and a closed connection's watches are removed in batches by
+//! [`WatchTable::sweep`].
 //!
 //! Source: `org.apache.zookeeper.server.watch.WatchManager`, `WatcherMode`.
 
@@ -58,8 +58,8 @@ const PERSISTENT: Modes = WatchMode::Persistent.bit();
 const RECURSIVE: Modes = WatchMode::Recursive.bit();
 const ALL: Modes = STANDARD | PERSISTENT | RECURSIVE;
 
-/// The kind of watch list: data, child or recursive. Each watched path has one list of each kind, so that an event only
-/// scans the watches that it can trigger.
+/// The kind of watch list: data, child or recursive. Each path keeps its watches in three separate lists, so that the
+/// server can skip the watches that an event cannot trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum List {
     /// Non-recursive data watches.
@@ -71,8 +71,8 @@ enum List {
 
 const LISTS: [List; 3] = [List::Data, List::Child, List::Recursive];
 
-/// Maximum number of watches removed immediately when a connection closes. Most connections have fewer watches than
-/// this.
+/// Maximum number of watches removed immediately when a connection closes. This covers most connections; any remaining
+/// watches are removed later by `WatchTable::sweep`.
 const REMOVED_AT_ONCE: usize = 16;
 
 /// All of a server's watches.
@@ -114,8 +114,8 @@ struct Path {
     first: [u32; 3],
 }
 
-/// A connection's data, child or recursive watch on one path. If the connection registers the watch in several modes,
-/// such as one-shot and persistent, they share this record.
+/// A connection's data, child or recursive watch on one path. A single record covers all the modes, such as one-shot
+/// and persistent, in which the connection has registered the watch.
 struct Watch {
     path: u32,
     conn: u32,
@@ -351,9 +351,9 @@ impl<C: Connection> WatchTable<C> {
             .find(hash, |known| known.hash == hash && *known.text == *path)
     }
 
-    /// Returns the hash of a watch. Watches that a connection registers one after another land close together in the
-    /// hash table, which keeps access fast even with millions of watches. To keep clients from forcing collisions, the
-    /// connection's index is multiplied by the secret value `spread`.
+    /// Returns the hash of a watch. Watches that a connection registers in sequence get nearby hash values, which
+    /// improves cache locality in a table with millions of watches. The connection's index is multiplied by a secret
+    /// random number (`spread`), so that clients cannot force collisions.
     fn hash_of_watch(&self, path: u32, conn: u32, list: List) -> u32 {
         let of_path = path.wrapping_mul(3).wrapping_add(list as u32);
         conn.wrapping_mul(self.spread).wrapping_add(of_path)
@@ -444,8 +444,8 @@ impl<C: Connection> WatchTable<C> {
             List::Recursive => Some(List::Data),
         };
         add(&mut self.recursive, usize::from(list == List::Recursive));
-        // Check whether the path has any other data or recursive watch, from any connection and from this one. The
-        // watch being added or removed is not in the table during this call, so the lookups cannot find it.
+        // Some counters change only for a path's first or last data watch (recursive or not), so look for other such
+        // watches on the path. The watch being counted is not in the table now, so these lookups cannot find it.
         let is_lonely =
             |path: &Path| path.first[List::Data as usize] == NONE && path.first[List::Recursive as usize] == NONE;
         let is_first_of_path = other.is_some() && self.paths.get(path).is_some_and(is_lonely);
@@ -535,11 +535,11 @@ impl<C: Connection> WatchTable<C> {
         self.remove_ended(REMOVED_AT_ONCE, &mut Removed::new());
     }
 
-    /// Removes a batch of watches that belong to closed connections. Returns whether any such watches remain. Memory
-    /// that the table no longer needs is moved to `swept`, for the caller to free later.
+    /// Removes a batch of watches that belong to closed connections. Returns whether any such watches remain.
     ///
-    /// This function avoids all calls to the allocator, because other threads may be waiting for the table's lock.
-    /// Returning memory to the operating system can take tens of milliseconds.
+    /// This function never allocates or frees memory: freeing can take tens of milliseconds, and other threads may be
+    /// waiting for the table's lock. Memory that is no longer needed is moved to `swept` instead, for the caller to
+    /// free after unlocking.
     pub fn sweep(&mut self, swept: &mut Swept<C>) -> bool {
         let has_more = self.remove_ended(swept.count, &mut swept.removed);
         if !has_more {
@@ -555,8 +555,8 @@ impl<C: Connection> WatchTable<C> {
     /// Cleans up after closed connections by removing at most `count` of their watches. Returns `true` if work remains.
     /// Paths and closed connections that have no watches left are moved to `removed`, to be freed later.
     fn remove_ended(&mut self, count: usize, removed: &mut Removed<C>) -> bool {
-        // Clean up the most recently closed connection first. A connection with few watches is then removed right away,
-        // even if an earlier connection still has a large backlog of watches to remove.
+        // Start with the most recently closed connection, so that a connection with few watches is cleaned up at once
+        // instead of waiting behind an earlier one with many.
         let mut left = count;
         while let Some(conn) = self.ended.last().copied() {
             if left == 0 {
@@ -621,7 +621,7 @@ impl<C: Connection> WatchTable<C> {
             self.fire_child_watches(event.path, &mut notified);
             self.notify(&event, zxid, &notified, &[], settings, outputs);
         }
-        // Events with 100,000 recipients are rare, so shrink the recipient buffer again after such an event.
+        // Shrink the buffer, so that a rare event with 100,000 recipients does not tie up memory indefinitely.
         notified.clear();
         notified.shrink_to(NOTIFIED_KEPT_MAX);
         self.notified = notified;
@@ -672,12 +672,12 @@ impl<C: Connection> WatchTable<C> {
         }
     }
 
-    /// Sends an event to the connections in `notified`, whose watches have just fired. Skips clients that do not have
-    /// permission to read the node. The event is encoded only once.
+    /// Encodes an event once and sends it to the connections in `notified`, whose watches have just fired.
     ///
-    /// Also skips the connections in `informed`, a sorted list of those that already got this event through another
-    /// watch. As in Java, the statistics still count the watches of skipped connections. Source:
-    /// `WatchManager.triggerWatch`.
+    /// Skips clients that may not read the node, and clients that already received the event through another watch (the
+    /// sorted list `informed`). As in Java, the statistics count their watches as fired anyway.
+    ///
+    /// Source: `WatchManager.triggerWatch`.
     fn notify(
         &mut self,
         event: &Event<'_>,
@@ -775,8 +775,8 @@ pub(crate) fn event_frame(kind: EventType, path: &str, zxid: Zxid) -> Vec<u8> {
     frame
 }
 
-/// Converts the watch type in a client's request into three masks of watch modes, one per [`List`]: data, child and
-/// recursive.
+/// Returns the watch modes that a checkWatches or removeWatches request of this type applies to. The array holds the
+/// bit masks for the data, child and recursive [`List`], in that order.
 const fn masks(kind: WatcherType) -> [Modes; 3] {
     match kind {
         WatcherType::Children => [0, STANDARD, 0],

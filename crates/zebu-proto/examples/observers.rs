@@ -1,10 +1,13 @@
-//! Simulates many observers, to measure how much time and memory they cost a leader. Some of them stop reading after
-//! they have received the history.
+//! Simulates many observers, to measure how much time and memory they cost a leader. Prints a line whenever an observer
+//! catches up.
 //!
-//! `cargo run --release -p zebu-proto --example observers -- ADDRESS COUNT STALLED AFTER`: ADDRESS is the leader's
-//! quorum port, or a follower's `observerMasterPort`. COUNT is the number of observers, and STALLED is how many of them
-//! stop reading. AFTER is the last zxid that all observers already have, as printed by `srvr`; with `0x0`, they receive
-//! the whole tree. Prints a line whenever an observer catches up.
+//! Usage: `cargo run --release -p zebu-proto --example observers -- ADDRESS COUNT STALLED AFTER`
+//!
+//! - `ADDRESS`: the leader's quorum port, or a follower's `observerMasterPort`.
+//! - `COUNT`: the number of observers.
+//! - `STALLED`: how many of the observers stop reading from their sockets once they have caught up.
+//! - `AFTER`: the last zxid that the observers claim to have, as printed by `srvr`. Pass `0x0` to make them fetch the
+//!   whole tree.
 
 use std::error::Error;
 use std::io::{Read, Write};

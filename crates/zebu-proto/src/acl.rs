@@ -183,8 +183,8 @@ impl AclList {
     }
 }
 
-/// An ACL sent by a client. A null list or scheme makes the ACL invalid but leaves the request decodable, so the server
-/// can send an error reply.
+/// An ACL sent by a client, which may be invalid. A null list or null scheme is not treated as a decoding error, so
+/// that the server can reply that the ACL is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestedAcl {
     /// A list in which every entry has a scheme.

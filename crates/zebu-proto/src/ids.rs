@@ -30,11 +30,11 @@ impl Zxid {
         self.0.cast_unsigned() as u32
     }
 
-    /// The next zxid. Callers must start a new epoch before the counter overflows.
+    /// Returns the next zxid. Callers must start a new epoch before the counter overflows.
     ///
     /// # Panics
-    /// If the counter is exhausted: continuing in the next epoch without an election would break the order of
-    /// transactions.
+    /// If the counter is at its maximum. Carrying into the epoch bits would start a new epoch without an election,
+    /// which would break the ordering of transactions.
     #[must_use]
     pub const fn next(self) -> Self {
         assert!(self.counter() < u32::MAX, "the zxid counter of this epoch is exhausted");

@@ -22,9 +22,11 @@ pub fn is_valid(path: &str) -> bool {
 /// Number of bytes that [`is_plain`] examines at once.
 const WORD: usize = 16;
 
-/// Fast check for the common case. Returns whether a path has only printable ASCII characters, and no component that is
-/// empty or begins with a dot. Does not detect a trailing slash. Every write validates a path, and nearly all paths
-/// pass this check, so the full check is rarely needed.
+/// Returns whether a path has only printable ASCII characters, and no component that is empty or begins with a dot. A
+/// trailing slash is not detected.
+///
+/// This check speeds up path validation, which runs on every write: nearly all paths pass it and can skip the slower
+/// full check.
 fn is_plain(path: &[u8]) -> bool {
     // Returns whether any byte in `bytes` is not printable ASCII, or is a slash or dot that follows a slash.
     // `before[i]` is the byte that precedes `bytes[i]` in the path.

@@ -58,8 +58,8 @@ pub fn parse(text: &str) -> Result<Vec<Pair>, BadEscape> {
             let Some((number, next)) = lines.next() else { break };
             last_line = number;
             let next = next.trim_start_matches(BLANKS);
-            // On a continuation line, a leading `#` or `!` is ordinary text. It starts a comment only if the logical
-            // line is still empty, which happens when each previous line held just a backslash.
+            // A continuation line that starts with `#` or `!` is normally not a comment. The exception is when the
+            // lines that it continues contain nothing but a backslash.
             if !(logical.is_empty() && is_comment(next)) {
                 logical.push_str(next);
             }
@@ -396,7 +396,7 @@ mod tests {
 
         use super::super::{decode, parse, without};
 
-        /// Writes a pair with every special character escaped.
+        /// Formats a key-value pair with every special character escaped.
         fn store(key: &str, value: &str) -> String {
             let escape = |text: &str| {
                 text.chars().fold(String::new(), |mut out, c| {

@@ -28,12 +28,12 @@ pub fn password(session: SessionId) -> Password {
     password
 }
 
-/// Returns the first session id for a server that starts at `now`. The id consists of a one-byte server prefix (see
-/// [`server_byte`]), a 40-bit millisecond timestamp, and a 16-bit counter that starts at the random value `salt`.
+/// Returns the first session id for a server that starts at `now`.
 ///
-/// The timestamp comes from the wall clock, which may be set back, so a server can start twice with the same timestamp.
-/// Without the salt, it would then issue the same ids again. (Java ZooKeeper uses no salt, and reads the time from its
-/// monotonic clock, which restarts at each reboot.)
+/// The id consists of a one-byte server prefix (see [`server_byte`]), a 40-bit millisecond timestamp, and a 16-bit
+/// counter that starts at the random value `salt`. The salt keeps a server from reissuing the same ids if the wall
+/// clock is set back and the server restarts with the same timestamp. (Java ZooKeeper uses no salt, and takes the
+/// timestamp from the monotonic clock, which restarts at each reboot.)
 ///
 /// Source: `org.apache.zookeeper.server.SessionTrackerImpl.initializeNextSessionId`.
 #[must_use]
@@ -43,15 +43,15 @@ pub const fn first_session_id(sid: Sid, rules: OwnerRules, now: WallMillis, salt
     SessionId((time | server | salt as u64).cast_signed()).skip_container()
 }
 
-/// The top byte of the session ids that a server issues. As in Java ZooKeeper, this is the low byte of the server id,
-/// except that the top bit is cleared if the session ids would otherwise look like TTLs.
+/// Returns the top byte of the session ids that a server issues. As in Java ZooKeeper, this is normally the low byte of
+/// the server id.
 ///
-/// A znode's `ephemeralOwner` field can hold either a session id or a TTL. A TTL is marked by a top byte of 255, or by
-/// any top byte of 128 or more if `emulate353TTLNodes` is set. If a session id were mistaken for a TTL, its ephemeral
-/// nodes would outlive the session, and Java ZooKeeper could not load some of them at all.
+/// The byte's high bit is cleared if the session ids could otherwise be mistaken for TTLs. Both are stored in a znode's
+/// `ephemeralOwner` field, where a top byte of 255 marks a TTL (128 or more with `emulate353TTLNodes`). After such a
+/// mistake, ephemeral nodes would outlive their session, and Java ZooKeeper would fail to load some of them.
 ///
-/// Clearing the bit means that two servers whose ids differ by 128 can share a top byte. Their session ids then differ
-/// only in the timestamp and the counter, like those issued by one server before and after a restart.
+/// As a result, two servers whose ids differ by 128 may use the same top byte. Their session ids are still
+/// distinguished by the timestamp and counter, just like the ids that one server issues before and after a restart.
 #[must_use]
 pub const fn server_byte(sid: Sid, rules: OwnerRules) -> u8 {
     let byte = sid.0.to_le_bytes()[0];
@@ -107,8 +107,8 @@ mod tests {
         assert_eq!(id.0.cast_unsigned() >> 56, 200);
     }
 
-    /// The `ephemeralOwner` field holds either a session id or a TTL. If a session id were mistaken for a TTL, the
-    /// session's ephemeral nodes would not be deleted when the session ends.
+    /// A session id must never be mistaken for a TTL, although both are stored in the `ephemeralOwner` field. Otherwise
+    /// the session's ephemeral nodes would not be deleted when the session ends.
     #[test]
     fn a_session_id_is_never_mistaken_for_another_kind_of_owner() {
         for extended_types in [false, true] {
@@ -118,9 +118,8 @@ mod tests {
                     emulate_353,
                 };
                 for sid in 0..=1000 {
-                    // Try two extreme timestamps. The first sets all 40 time bits in the session id. The second leaves
-                    // the high time bits clear, which could make the id look like the `ephemeralOwner` value of a TTL
-                    // node.
+                    // Try both extremes of the 40-bit timestamp. The low extreme leaves many zero bits after the server
+                    // id, which makes the session id resemble the `ephemeralOwner` value of a TTL node.
                     for now in [0xff_ffff_ffff, 1] {
                         let id = first_session_id(Sid(sid), rules, WallMillis(now), 7);
                         assert_eq!(rules.owner(id.0), Owner::Session(id), "server {sid}, {rules:?}");

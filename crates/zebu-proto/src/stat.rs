@@ -96,8 +96,8 @@ pub struct StatPersisted {
     pub mtime: i64,
     /// Number of changes to the data.
     pub version: i32,
-    /// Number of children ever created under this node. Clients see a different value, `Stat::cversion`, which also
-    /// counts deletions. That value is twice this field, minus the current number of children.
+    /// Number of children ever created under this node. The `Stat::cversion` that clients see also counts deletions,
+    /// and is computed from this field as `2 * cversion - num_children`.
     pub cversion: i32,
     /// Number of changes to the ACL.
     pub aversion: i32,
@@ -142,7 +142,8 @@ impl StatPersisted {
         })
     }
 
-    /// Returns the input for a node's digest: the same fields as in snapshots, in a different order.
+    /// Serializes the metadata for hashing into the node's digest. The fields are the same as in a snapshot, but their
+    /// order differs.
     ///
     /// Source: `org.apache.zookeeper.server.DigestCalculator`.
     #[must_use]

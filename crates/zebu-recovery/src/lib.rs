@@ -1,14 +1,15 @@
 //! Restores the tree from a snapshot and the log.
 //!
-//! Each logged transaction carries the digest of the leader's tree after that transaction. Replay checks every digest,
-//! which detects missing transactions that neither checksums nor zxids reveal, for example at the end of an epoch.
+//! Each logged transaction carries a digest of the leader's tree after that transaction, and recovery compares the
+//! restored tree with each digest. This can reveal missing transactions even when the checksums and zxids look correct,
+//! for example when the last transactions of an epoch are lost.
 //!
-//! A digest mismatch is logged but does not stop the server, because it does not prove that acknowledged data is
-//! missing. For example, a Java server that replays a log onto a snapshot taken during writes may end up with different
-//! metadata than its leader, and hence different digests. Refusing its data directory would cause a needless outage.
+//! A mismatch with a transaction's digest is only logged. It does not prove that acknowledged data is missing, so
+//! stopping the server could cause a needless outage. For example, a Java server that recovers from a snapshot taken
+//! during writes may end up with different znode metadata than its leader, and hence with different digests.
 //!
-//! A data directory is refused if zxids are missing within an epoch (the store detects this), or if the snapshot's
-//! history differs from the log's. Either fault proves that data is missing or wrong.
+//! Recovery does fail if there is proof that data is missing or wrong: a gap in the zxids within an epoch (detected by
+//! the store), or a snapshot that contradicts the log.
 
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;
@@ -18,12 +19,13 @@ use zebu_store::{Recovered, RecoverySink, SinkError, SnapshotDigest, Store, Stor
 use zebu_tree::{Divergence, Loader, Replayed, Settings, Tree, Verdict};
 use zebu_zab::{Proposal, RecentHistory, follows};
 
-/// Loads the newest snapshot in a data directory and replays the log onto it. Call [`Tree::replayed`] on the returned
-/// tree to see whether the digests in the log matched. Also returns up to `count` of the most recent transactions, as
-/// encoded in the log.
+/// Loads the newest snapshot in a data directory and replays the log onto it.
+///
+/// Along with the tree, returns up to `count` of the most recent transactions in encoded form. Call [`Tree::replayed`]
+/// to find out whether the tree matched the digests in the log.
 ///
 /// # Errors
-/// If the snapshot or log files cannot be trusted.
+/// If the snapshot or log files are unreadable, corrupt or inconsistent.
 pub fn restore(
     store: &Store,
     settings: Settings,
@@ -51,9 +53,8 @@ pub struct TreeSink {
 enum State {
     /// The tree reflects exactly the transactions up to its last zxid, so every digest must match.
     Exact,
-    /// The snapshot was taken during writes, so its nodes may reflect transactions newer than the zxid in its file
-    /// name. The field contains the snapshot's digest and the zxid at which the digest was computed. The tree must
-    /// match the digest once the log has been replayed up to the digest's zxid.
+    /// The snapshot was taken during writes, so it may include changes newer than the zxid in its file name. The tree
+    /// cannot be verified until log replay reaches the zxid of the snapshot's digest, which this variant holds.
     FuzzyUntil(SnapshotDigest),
     /// The tree did not match the digest stored in the snapshot. This may be harmless: the digest of the next
     /// transaction in the log will show whether the tree is really wrong.
@@ -65,8 +66,8 @@ enum State {
 }
 
 impl TreeSink {
-    /// Creates a `TreeSink` with an empty tree. Besides building the tree, it keeps the last `count` transactions in
-    /// their log encoding.
+    /// Creates a `TreeSink` with an empty tree. The sink also keeps the encoded form of the last `count` transactions
+    /// that it replays.
     #[must_use]
     pub fn new(settings: Settings, count: usize) -> Self {
         Self {
@@ -89,9 +90,10 @@ impl TreeSink {
         (tree, self.recent)
     }
 
-    /// Adds an encoded transaction to the recent history, which is used to bring learners up to date. The history must
-    /// have no gaps. If `zxid` does not directly follow the previous zxid, the history is cleared instead. Logs written
-    /// by zebu never have such gaps, but logs from other implementations can.
+    /// Adds an encoded transaction to the recent history, which is used to bring learners up to date.
+    ///
+    /// If `zxid` does not directly follow the previous zxid, this clears the history instead, because the history must
+    /// have no gaps. Such gaps occur only in logs written by other implementations.
     fn keep(&mut self, zxid: Zxid, raw: &[u8]) {
         if !self.keeps_recent || !follows(self.recent.last(), zxid) {
             return self.recent.restart(zxid);
@@ -102,15 +104,15 @@ impl TreeSink {
         });
     }
 
-    /// Verifies the tree against the digest stored in the snapshot. The digest describes the tree at a particular zxid,
-    /// so this does nothing until log replay has reached that zxid.
+    /// Verifies the tree against the digest stored in the snapshot. Does nothing until log replay reaches the zxid at
+    /// which that digest was computed.
     ///
-    /// After a mismatch, replay checks the next transaction's digest before it reports an error. Java ZooKeeper keeps
-    /// applying transactions while it writes a snapshot, and reads the digest last. A valid snapshot can therefore
-    /// contain part of the next transaction, which the stored digest does not cover.
+    /// A mismatch is not an error yet. Java ZooKeeper keeps applying transactions while it writes a snapshot, and reads
+    /// the digest at the end. If a transaction is half applied at that moment, the snapshot can contain changes that
+    /// the digest does not reflect. Recovery therefore replays that transaction and checks its digest before deciding.
     ///
-    /// If the log has no next transaction, the mismatch is tolerated, because a Java follower can apply a transaction
-    /// before writing it to disk.
+    /// If the log ends before that transaction, the mismatch is tolerated, because a Java follower can apply a
+    /// transaction before logging it.
     fn check_snapshot(&mut self) {
         let State::FuzzyUntil(expected) = self.state else {
             return;
@@ -149,10 +151,11 @@ impl TreeSink {
         Ok(())
     }
 
-    /// Handles a tree that does not match the snapshot's digest, when no transaction in the log accounts for the
-    /// difference. This is normally an error, because it means that the snapshot contains changes that are missing from
-    /// the log. If the tree has non-ASCII paths, the mismatch is only recorded, because the digest may have been
-    /// computed by a server that uses a different character set.
+    /// Handles a mismatch between the tree and the snapshot's digest that log replay did not resolve.
+    ///
+    /// This normally returns an error, because the snapshot must contain changes that are missing from the log. But if
+    /// the tree has non-ASCII paths, the server that wrote the snapshot may just have hashed them in a different
+    /// character set. In that case, the mismatch is recorded and recovery continues.
     fn refuse_or_note(&mut self, missed: Divergence) -> Result<(), SinkError> {
         if !self.tree.as_ref().is_some_and(Tree::has_foreign_paths) {
             let Divergence { zxid, expected, found } = missed;
@@ -206,9 +209,12 @@ impl RecoverySink for TreeSink {
             State::FuzzyUntil(digest) if digest.zxid == Zxid::ZERO && zxid > Zxid::ZERO => {
                 self.state = State::Unknown(None);
             }
-            // Two kinds of snapshot hold exactly the state at `zxid`, because no transactions are applied while they
-            // are written. One is the first snapshot of a new database, whose `zxid` is 0. The other is a new leader's
-            // snapshot, which is named after the first zxid of the new epoch and so has a digest older than `zxid`.
+            // The snapshot holds exactly the state at `zxid`, because no transactions were applied while it was
+            // written. This is known in two cases:
+            // - `zxid` is 0, so this is the first snapshot of a new database.
+            // - The digest is older than `zxid`, so a new leader wrote the snapshot and named it after the start of its
+            //   epoch.
+            //
             // Source: `DataTree.deserializeZxidDigest`.
             State::FuzzyUntil(digest) if digest.zxid < zxid || zxid == Zxid::ZERO => self.state = State::Exact,
             _ => self.check_snapshot(),
@@ -386,15 +392,17 @@ mod tests {
             .collect()
     }
 
-    /// Replays a log onto a snapshot taken after the first transaction. Transaction `lost` is left out of the log. The
-    /// `digest` callback receives the snapshot's true digest. It returns the zxid and digest to store in the snapshot,
-    /// or `None` to store no digest.
+    /// Runs recovery on a log that is missing transaction `lost`, starting from a snapshot taken after the first
+    /// transaction.
+    ///
+    /// Given the snapshot's correct digest, the `digest` callback returns the zxid and digest to store in the snapshot,
+    /// or `None` to omit them.
     fn replayed_without(lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         replayed("/a", lost, digest)
     }
 
-    /// Like [`replayed_without`], but lets the caller choose the `path` of the znode that is created in the snapshot.
-    /// The digests in the log assume that this znode is `/a`, so any other path causes digest mismatches.
+    /// Like [`replayed_without`], but the snapshot contains a znode at `path` instead of `/a`. The digests in the log
+    /// are still computed with `/a`, so any other path causes mismatches.
     fn replayed(path: &str, lost: Zxid, digest: impl FnOnce(u64) -> Option<(Zxid, u64)>) -> Replayed {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();
         let mut tree = Tree::new(Settings::default());
@@ -413,8 +421,8 @@ mod tests {
         restore(&store, Settings::default(), 0).unwrap().0.replayed()
     }
 
-    /// Only the digests can reveal that an epoch's last transactions are missing. The zxids show no gap, because an
-    /// epoch may end at any zxid.
+    /// Recovery must use the digests to detect that an epoch's last transactions are missing. The zxids alone show no
+    /// gap, because an epoch may end at any zxid.
     #[test]
     fn transactions_that_are_missing_at_the_end_of_an_epoch_are_noticed() {
         const LAST: Zxid = Zxid(0x1_0000_0003);
@@ -423,8 +431,9 @@ mod tests {
         let replayed = replayed_without(LAST, exact);
         assert_eq!(replayed.divergences, 2);
         assert_eq!(replayed.first.unwrap().zxid, Zxid(0x2_0000_0001));
-        // Recovery must also detect the missing transaction after loading a snapshot written by a new leader. Such a
-        // snapshot is named after the first zxid of the new epoch, while the digest inside has an older zxid.
+        // Recovery must also detect the missing transaction if the snapshot's digest has a lower zxid than the
+        // snapshot's file name. A new leader writes such a snapshot, because it names the file after the first zxid of
+        // its epoch.
         assert_eq!(replayed_without(LAST, |digest| Some((Zxid(3), digest))).divergences, 2);
     }
 
@@ -455,9 +464,9 @@ mod tests {
         assert_eq!(tree.replayed(), Replayed::default());
     }
 
-    /// Recovery must accept a snapshot that is newer than the zxid in its file name. A learner writes such a snapshot
-    /// when the leader keeps applying writes while sending its tree. The snapshot's digest is then all zeros, and the
-    /// log repeats changes that the snapshot already contains.
+    /// Recovery must accept a snapshot that contains changes newer than the zxid in its file name, even though the log
+    /// then repeats those changes. A learner writes such a snapshot, with an all-zero digest, if the leader was
+    /// applying writes while sending it the tree.
     #[test]
     fn a_snapshot_from_a_busy_leader_may_be_ahead_of_the_zxid_in_its_name() {
         let store = Store::open(Arc::new(SimDisk::new(0)), StoreOptions::new("/data")).unwrap();

@@ -150,8 +150,7 @@ pub(crate) fn verify(expected: &Expected, token: &[u8]) -> Result<(), SaslError>
     }
 }
 
-/// Inputs to the hash that proves knowledge of the password. These fields are sent in the clear, and both the client
-/// and the server use them.
+/// The non-secret inputs to the hashes with which the client and the server each prove that they know the password.
 struct Proof<'a> {
     nonce: &'a [u8],
     cnonce: &'a [u8],

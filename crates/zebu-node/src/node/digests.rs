@@ -3,14 +3,16 @@
 use zebu_proto::Zxid;
 use zebu_tree::Divergence;
 
-/// The value of `Digests::from` while the tree is fuzzy. A fuzzy tree was copied while writes were in progress, so it
-/// may include some effects of transactions newer than its last zxid. No digest can be expected to match it.
+/// Sentinel for `Digests::from` that turns off digest checks while the tree is fuzzy.
+///
+/// A fuzzy tree comes from a snapshot that was taken during writes. It may include some changes newer than its last
+/// zxid, so it cannot be expected to match any digest.
 const FUZZY: Zxid = Zxid(i64::MAX);
 
 /// Checks the tree against transaction digests and counts mismatches.
 pub(super) struct Digests {
-    /// The zxid at which digest checks start. Before that transaction is applied, the tree may be fuzzy, so mismatches
-    /// are expected. Set to [`FUZZY`] while the starting point is unknown.
+    /// The first zxid whose digest is checked, or [`FUZZY`] if that zxid is not known yet. Earlier digests are skipped
+    /// because a tree loaded from a snapshot may not be consistent until then.
     pub(super) from: Zxid,
     /// Number of transactions that left the tree with a different digest than the leader's tree. Includes transactions
     /// replayed from the log.
@@ -29,8 +31,8 @@ impl Digests {
         zxid >= self.from
     }
 
-    /// Marks the tree as consistent: from now on, its digest is checked after every transaction. Returns whether the
-    /// tree was still marked as fuzzy (copied during writes, and so possibly inconsistent).
+    /// Turns on digest checks for all further transactions. Returns `true` if the tree was still marked as fuzzy,
+    /// meaning that it came from a snapshot taken during writes and may be inconsistent.
     pub(super) fn trust(&mut self) -> bool {
         core::mem::replace(&mut self.from, Zxid::ZERO) == FUZZY
     }

@@ -1,5 +1,7 @@
-//! Rewrites or refuses requests that would bring down the ensemble by crashing or hanging a Java leader. A zebu leader
-//! refuses these requests itself, but a learner does not know which implementation its leader runs.
+//! Rewrites or rejects client requests that would crash or hang a Java leader, and so bring down the ensemble.
+//!
+//! These requests are harmless to a zebu leader, but a learner must always check for them before forwarding, because it
+//! cannot tell whether its leader runs zebu or Java ZooKeeper.
 //!
 //! Source: `PrepRequestProcessor`, `DataTree.createNode`.
 
@@ -22,20 +24,21 @@ pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCod
     safe_for_any_leader(op, Request::decode(op, body), body)
 }
 
-/// Makes a request safe to forward, so that it cannot crash or hang a Java leader. Returns the body to send, or an
-/// error code if the request must not be forwarded. Works like [`for_any_leader`], but takes the result of decoding
-/// `body` as `request`.
+/// Like [`for_any_leader`], but for callers that have already decoded `body` into `request`.
+///
+/// Returns a body that cannot crash or hang a Java leader, or an error code if the request must not be forwarded.
 pub(super) fn safe_for_any_leader<'a>(
     op: OpCode,
     request: Result<Request<'_>, DecodeError>,
     body: &'a [u8],
 ) -> Result<Cow<'a, [u8]>, ErrorCode> {
     match request {
-        // Forward an undecodable multi with an empty body, so that the client gets a reply. Some leaders never answer a
-        // malformed multi, but all of them answer an empty body with an error transaction.
+        // If a multi cannot be decoded, forward an empty body in its place so that the client gets a reply. Some
+        // leaders never respond to a malformed multi, but all of them respond to an empty body with an error
+        // transaction.
         Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
-        // Refuse the request here. A Java leader creates no transaction for a request that it cannot decode, so
-        // forwarding this one would leave the client without a reply.
+        // Reject any other undecodable request instead of forwarding it. A Java leader would create no transaction for
+        // it, so the client would never get a reply.
         Err(_) => Err(ErrorCode::MarshallingError),
         Ok(Request::Create(create)) if is_fatal(&create) || is_ttl_without_ttl(&create) => Err(ErrorCode::BadArguments),
         Ok(Request::Delete { path, .. }) if quota::is_fatal(&path) => Err(ErrorCode::BadArguments),
@@ -48,7 +51,8 @@ pub(super) fn safe_for_any_leader<'a>(
     }
 }
 
-/// Returns the body of a non-multi request, with its data converted by [`readable_data`] where necessary.
+/// Returns the body to forward for a create or setData request. This is `body` itself, unless the request contains
+/// quota data that must be rewritten for Java servers (see [`readable_data`]).
 fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     let Some(text) = readable_data(&op) else {
         return Cow::Borrowed(body);
@@ -58,9 +62,11 @@ fn with_readable_data<'a>(op: MultiOp<'_>, body: &'a [u8]) -> Cow<'a, [u8]> {
     Cow::Owned(bytes)
 }
 
-/// Rewrites a multi so that it cannot crash or hang a Java leader. A dangerous operation is replaced with one that
-/// every leader refuses safely. Quota data is converted to a format that Java can parse. Returns the new request body,
-/// or `None` if nothing needs rewriting.
+/// Rewrites a multi so that it cannot crash or hang a Java leader. Returns the new request body, or `None` if the multi
+/// is already safe.
+///
+/// Each dangerous operation is replaced with an invalid one that the leader will simply reject, and quota data is
+/// converted to a format that Java can parse.
 fn safe_multi(multi: MultiRequest<'_>) -> Option<Vec<u8>> {
     let texts: Vec<Option<String>> = multi.ops.iter().map(readable_data).collect();
     let mut is_fatal = false;
@@ -87,8 +93,8 @@ fn safe_element(mut op: MultiOp<'_>) -> (MultiOp<'_>, bool) {
     match &mut op {
         MultiOp::Create(create) => {
             if create.acl == RequestedAcl::Invalid {
-                // Given a create with an invalid ACL, Java ZooKeeper 3.9.5 would assign a zxid and then never propose
-                // the transaction. Send an empty ACL instead, which the leader refuses with an ordinary error.
+                // Replace an invalid ACL with an empty one, which the leader rejects with an ordinary error. With the
+                // invalid ACL, a Java 3.9.5 leader would assign a zxid but never propose the transaction.
                 create.acl = RequestedAcl::List(AclList::new(Vec::new()));
                 was_fatal = true;
             }
@@ -116,8 +122,8 @@ fn is_sequential(create: &CreateRequest<'_>) -> bool {
     CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_sequential)
 }
 
-/// If `op` writes data to a quota node and Java servers might fail to parse that data, returns the data rewritten in a
-/// format that they can parse.
+/// Converts the quota data that `op` writes into a format that Java servers can parse. Returns `None` if `op` does not
+/// write to a quota node, or if the data needs no conversion.
 fn readable_data(op: &MultiOp<'_>) -> Option<String> {
     match op {
         MultiOp::Create(create) if is_sequential(create) || is_fatal(create) => None,

@@ -73,11 +73,12 @@ pub(super) struct Learning<C> {
     forwards: Vec<LearnerMessage<Bytes>>,
     /// Memory for the bodies of forwarded requests.
     bodies: Arena,
-    /// The client identities of the last forwarded request. The next request usually has the same ones, and shares them.
+    /// The client identities sent with the last forwarded request. Cached to save an allocation, because the next
+    /// request usually has the same identities.
     last_ids: Arc<[Id]>,
-    /// Forwarded writes that are still in flight although their connections have closed, as (xid, opcode) pairs per
-    /// session. The leader keeps requests in order, so these writes complete before any newer write that the session
-    /// sends through this server.
+    /// For each session, the xid and opcode of every forwarded write that is still in flight from a closed connection.
+    /// The leader preserves request order, so these writes complete before any that this server forwards for the
+    /// session later.
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
@@ -86,15 +87,15 @@ pub(super) struct Learning<C> {
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     reported_until: Millis,
-    /// Sessions to include in the next activity report to the leader, even though their clients have disconnected.
-    /// These clients were active after the previous report. Each entry includes the session timeout in milliseconds.
+    /// Sessions whose clients have disconnected, but whose latest activity has not been reported to the leader yet.
+    /// Each entry includes the session timeout in milliseconds.
     departed: Vec<(SessionId, u64)>,
     /// Time of the last connect request.
     pub(super) seen_at: Millis,
 }
 
-/// Maximum number of client activity reports sent to the leader per tick. Session timeouts are at least two ticks, so
-/// this is enough to keep sessions alive.
+/// Maximum number of times per tick that a learner reports its active sessions to the leader. This is often enough to
+/// keep sessions alive, because the minimum session timeout is two ticks by default.
 const ACTIVITY_REPORTS_PER_TICK_MAX: u64 = 8;
 
 impl<C: Connection> Learning<C> {
@@ -150,7 +151,8 @@ impl<C: Connection> Learning<C> {
         });
     }
 
-    /// Asks the leader whether a reconnecting client's session exists. The client waits for the answer.
+    /// Asks the leader whether a reconnecting client's session exists. The client's handshake is on hold until the
+    /// leader replies.
     pub(super) fn revalidate(
         &mut self,
         clients: &mut Clients<C>,
@@ -160,9 +162,9 @@ impl<C: Connection> Learning<C> {
         outputs: &mut impl Outputs<C>,
     ) {
         let session = request.session;
-        // Close the client's previous connection. Otherwise a delayed request on that connection could reach the leader
-        // after the REVALIDATE message sent below, and its transaction would come back after the answer to REVALIDATE.
-        // This server could then mistake that transaction for the result of a request on the new connection.
+        // Close the client's previous connection, so that none of its requests are forwarded after the REVALIDATE
+        // message below. This server could mistake the result of such a request for the result of a request on the new
+        // connection.
         self.leave(clients, session, outputs);
         let waiting = Revalidating {
             conn: conn.clone(),
@@ -206,7 +208,7 @@ impl<C: Connection> Learning<C> {
         self.left_behind.contains_key(&session)
     }
 
-    /// Sends the leader a sync request for `session`. The leader's answer confirms that all of the session's earlier
+    /// Sends the leader a sync request for `session`. The leader's reply confirms that all of the session's earlier
     /// requests have been committed.
     pub(super) fn sync(&mut self, session: SessionId) {
         let mut path = Vec::new();
@@ -221,9 +223,8 @@ impl<C: Connection> Learning<C> {
         self.forward(&request, &path);
     }
 
-    /// Records that a disconnecting client was recently active, so that the next activity report to the leader includes
-    /// its session. The leader measures the timeout from the last reported activity, so the session would otherwise
-    /// expire too early.
+    /// Remembers a disconnecting client's recent activity until it can be reported to the leader. Otherwise the leader
+    /// would count the session's timeout from an earlier report, and expire the session too soon.
     pub(super) fn note_departed(&mut self, sessions: &SessionTracker, client: &Client<C>) {
         let Some(handle) = sessions.handle(client.conn.session()) else {
             return;
@@ -233,7 +234,8 @@ impl<C: Connection> Learning<C> {
         }
     }
 
-    /// Handles a closed connection, whose client may have been waiting for the leader to confirm its session.
+    /// Removes a closed connection from the set of connections that are waiting for session revalidation, if it is
+    /// there.
     pub(super) fn disconnected(&mut self, conn: ConnId) {
         self.revalidating.disconnected(conn);
     }
@@ -248,16 +250,19 @@ impl<C: Connection> Learning<C> {
         self.left_behind.remove(&session);
     }
 
-    /// Returns the local client that is waiting for `record`, a transaction from the leader.
+    /// Returns the client of this server that is waiting for `record`, a transaction from the leader.
     ///
-    /// Some clients restart their xids on each connection, so a write from an old connection could be mistaken for a
-    /// new request. Two checks prevent this. Writes from an old connection to this server are listed in `left_behind`,
-    /// and are never matched. Writes sent through another server arrive before the leader's reply to REVALIDATE, so
-    /// only transactions that arrive after that reply are matched.
+    /// Transactions are matched to requests by session and xid. But some clients restart their xids on each connection,
+    /// so a write from an old connection can have the same xid as a new request. Such writes are filtered out as
+    /// follows:
     ///
-    /// One case is not covered: the client's previous server may forward a request after the leader has answered
-    /// REVALIDATE. The leader refuses that request with an error transaction. If a request on the new connection has
-    /// the same xid, this server may reply with that error, and the client never receives the real reply.
+    /// - If the old connection was to this server, its writes are listed in `left_behind` and are skipped.
+    /// - If it was to another server, its writes arrive before the leader's reply to REVALIDATE. Only transactions that
+    ///   arrive after that reply are matched.
+    ///
+    /// One race remains. If the old server forwards a write after the leader has replied to REVALIDATE, the leader
+    /// rejects the write with an error transaction. A new request with the same xid may then receive that error instead
+    /// of its real result.
     pub(super) fn requester_of(&mut self, clients: &Clients<C>, record: &TxnRecord) -> Option<Requester> {
         let answers = |xid: Xid, op: i32| {
             xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
@@ -290,10 +295,10 @@ impl<C: Connection> Learning<C> {
         })
     }
 
-    /// Starts the next report that tells the leader which sessions are active. Returns `None` if no report is due.
+    /// Begins a report of active sessions for the leader, or returns `None` if the previous report is too recent.
     ///
-    /// Otherwise returns the time of the previous report, and a (session, timeout) pair for each client that has been
-    /// active since then but is no longer connected.
+    /// Returns the time of the previous report, and the session id and timeout of each client that was active after
+    /// that time but has since disconnected. The caller adds the clients that are still connected.
     fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
         let is_due = now.since(self.reported_until) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
         is_due.then(|| {
@@ -304,9 +309,10 @@ impl<C: Connection> Learning<C> {
 }
 
 impl<C: Connection> Node<C> {
-    /// Takes the messages that are waiting to be sent to the leader, in order. These are forwarded client requests and
-    /// REVALIDATE requests, which ask whether a session exists. Pass the leader's answer to each REVALIDATE to
-    /// [`Node::revalidated`].
+    /// Takes the messages that are waiting to be sent to the leader, in order.
+    ///
+    /// Each is either a forwarded client request or a REVALIDATE, which asks whether a session exists. When the leader
+    /// replies to a REVALIDATE, call [`Node::revalidated`].
     pub fn take_forwards(&mut self) -> Vec<LearnerMessage<Bytes>> {
         let learning = self.duty.learning();
         learning.map_or_else(Vec::new, |learning| core::mem::take(&mut learning.forwards))
@@ -315,18 +321,17 @@ impl<C: Connection> Node<C> {
     /// Completes the oldest pending `sync` request. The client gets its reply once all transactions committed so far
     /// are applied. Returns `false` if no `sync` is pending.
     ///
-    /// A follower or observer calls this when the leader answers the `sync`. By then it has received every write that
-    /// any client has seen succeed. A leader calls this when a quorum confirms that it is still the leader.
+    /// On the leader, call this once a quorum has confirmed its leadership. On a learner, call this when the leader
+    /// replies to the `sync`: by then, the learner has received every write that was acknowledged to any client.
     pub fn synced(&mut self) -> bool {
         let wanted = self.common.history.last_committed();
         self.common.clients.synced(wanted)
     }
 
-    /// Handles the leader's answer to REVALIDATE.
+    /// Handles the leader's reply to REVALIDATE.
     pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
-        // The client may have disconnected, or moved to an observer, while the request was pending. In that case,
-        // ignore the answer.
+        // Ignore the leader's reply if the client has since disconnected or moved to an observer.
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
@@ -334,7 +339,7 @@ impl<C: Connection> Node<C> {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);
-        // Renew the session, or add it if this server has not applied its createSession transaction yet.
+        // Renew the session. If its createSession transaction has not been applied here yet, add the session instead.
         let sessions = &mut self.common.clients.sessions;
         let renewed = sessions.renew(session, timeout_ms, now.mono);
         let handle = renewed.unwrap_or_else(|| sessions.add(session, timeout_ms, now.mono));
@@ -346,9 +351,9 @@ impl<C: Connection> Node<C> {
     /// Records that a session's client has connected to `observer`. Call this when the observer asks whether the
     /// session is still valid.
     ///
-    /// If the client is still connected to this server, closes that connection immediately. Otherwise a late write on
-    /// the old connection could still reach the leader. The observer could then mistake that write's transaction for
-    /// the result of a request on the new connection.
+    /// Also closes the client's old connection to this server, if there is one. If that connection stayed open, a
+    /// delayed write on it could reach the leader, and the observer could mistake the write's result for that of a
+    /// newer request.
     pub fn observer_serves(&mut self, observer: LearnerKey, session: SessionId, outputs: &mut impl Outputs<C>) {
         if let Some(learning) = self.duty.learning() {
             learning.leave(&mut self.common.clients, session, outputs);
@@ -356,11 +361,10 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Removes the record of which server owns `session`. Call this when the leader reports that the session does not
-    /// exist.
+    /// Forgets which server owns `session`. Call this when the leader reports that the session does not exist.
     ///
-    /// The record is created when an observer asks to revalidate the session, and is normally removed when the session
-    /// closes. If the session was already closed, the record would otherwise leak.
+    /// This prevents a memory leak. An owner is recorded whenever an observer asks to revalidate a session, and is
+    /// normally forgotten when the session closes. For a session that has already closed, that would never happen.
     pub fn session_is_unknown(&mut self, session: SessionId) {
         if let Some(learning) = self.duty.learning() {
             learning.owners.remove(&session);
@@ -386,12 +390,12 @@ impl<C: Connection> Node<C> {
         self.common.history.append(zxid, txn)
     }
 
-    /// Returns the sessions to report in the reply to a leader's ping, with their timeouts in milliseconds. These are
-    /// the sessions that were active since the last report or are waiting for a reply.
+    /// Returns the sessions to report in the reply to a leader's ping, with their timeouts in milliseconds.
     ///
-    /// Finding these sessions requires a scan of all clients, and pings can be frequent: the leader sends one every
-    /// half tick, plus one per sync. The result is therefore empty until a fraction of a tick has passed since the last
-    /// report.
+    /// A session is included if its client has been active since the last report, or is waiting for a reply.
+    ///
+    /// Returns no sessions if the last report was less than an eighth of a tick ago. This avoids scanning all clients
+    /// on every ping: besides pinging every half tick, the leader also pings for each sync request.
     pub fn active_sessions(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         let tick_ms = self.common.config.tick_ms;
         let report = self

@@ -1,12 +1,13 @@
-//! Local sessions, which exist only on this server, and read-only mode for a server cut off from its ensemble.
+//! Local sessions and read-only mode.
 //!
-//! A *local session* is created, renewed, expired and closed without a transaction. It may write like any other
-//! session, but cannot own ephemeral nodes: before it creates its first one, a separate transaction makes the session
-//! global. A server discards its local sessions whenever its role changes, for example when it loses its leader. A
-//! client that reconnects after that, or connects to another server, finds its session expired.
+//! A *local session* exists on only one server, which creates, renews, expires and closes it without a transaction. It
+//! may write like any other session, but must be upgraded to a global session, by a separate transaction, before it can
+//! create an ephemeral node. A server discards its local sessions whenever its role changes, for example when it loses
+//! its leader. If the client reconnects after that, or connects to another server, it is told that its session has
+//! expired.
 //!
-//! A *read-only* server has lost its ensemble or has not found it yet. Clients that allow read-only mode can read from
-//! the server but not write. All sessions created by such a server are local.
+//! A *read-only* server is one that cannot reach a quorum. It serves reads, but not writes, to clients that allow
+//! read-only mode. All sessions that it creates are local.
 //!
 //! Source: `UpgradeableSessionTracker`, `QuorumZooKeeperServer.checkUpgradeSession`,
 //! `LeaderSessionTracker.checkSession`, `ReadOnlyZooKeeperServer`, `ReadOnlyRequestProcessor`.
@@ -45,8 +46,8 @@ impl<C: Connection> Node<C> {
         let clients = &self.common.clients;
         let has_password = request.password == password(request.session);
         if request.read_only != Some(true) || clients.sessions.handle(request.session).is_some() {
-            // Close the connection without a reply: either the client does not accept a read-only server, or its
-            // session is global and may be alive on another server.
+            // Close the connection without a reply. Either the client requires a writable server, or it wants to resume
+            // a global session, which a read-only server can neither renew nor declare expired.
             outputs.close(conn, Close::Now);
         } else if request.session == SessionId::NONE {
             self.create_local_session(conn, request, timeout_ms, now, outputs);
@@ -55,8 +56,8 @@ impl<C: Connection> Node<C> {
         } else if self.common.has_made(request.session) {
             refuse(conn, request.read_only, true, outputs);
         } else {
-            // Close the connection instead of reporting the session as expired. Another server may have created the
-            // session while this server was cut off from the ensemble.
+            // The session is unknown here, but another server may have created it while this server was cut off from
+            // the ensemble. So close the connection without telling the client that the session has expired.
             outputs.close(conn, Close::Now);
         }
     }
@@ -107,8 +108,8 @@ impl<C: Connection> Node<C> {
             .resume(conn, handle, read_only, self.duty.learning(), outputs);
     }
 
-    /// Decides how to handle a write or sync in a local session. Returns `None` if it is handled like a request in a
-    /// global session.
+    /// Applies the special rules for local sessions to a write or sync request. Returns `None` if the caller should go
+    /// on to handle the request normally.
     pub(super) fn judge_locally(&mut self, op: OpCode, request: &SessionRequest<'_>, now: Now) -> Option<PendingKind> {
         let session = request.session;
         let local = &self.common.clients.local;
@@ -126,11 +127,11 @@ impl<C: Connection> Node<C> {
         if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
-        // The request creates an ephemeral node, which a local session cannot own. If the session may not be upgraded
-        // to a global one, refuse the request without creating a transaction.
+        // The request creates an ephemeral node, which only a global session can own. If session upgrades are disabled,
+        // reject the request without creating a transaction.
         //
-        // Java ZooKeeper does create a transaction for this error. If the request is a multi, Java ZooKeeper forwards
-        // it to the leader, where its operations fail as if the session had expired.
+        // Java ZooKeeper differs here: it logs an error transaction. It also forwards a multi to the leader, which
+        // fails the operations as if the session had expired.
         if !self.common.config.local_session_upgrading {
             return Some(PendingKind::Refused(ErrorCode::EphemeralOnLocalSession));
         }
@@ -138,8 +139,8 @@ impl<C: Connection> Node<C> {
         None
     }
 
-    /// Upgrades a local session to a global one. This takes a createSession transaction, which is ordered before the
-    /// transactions for the session's subsequent requests.
+    /// Upgrades a local session to a global one by issuing a createSession transaction. That transaction is ordered
+    /// before any further writes from the session.
     fn upgrade(&mut self, session: SessionId, now: Now) {
         let clients = &mut self.common.clients;
         let Some(handle) = clients.local.release(session) else {
@@ -177,8 +178,8 @@ impl<C: Connection> Node<C> {
 
 /// Global sessions that ended recently.
 pub(super) struct RecentlyEndedSessions {
-    /// Minimum time to remember an ended session, so that late writes from its client can be refused. This equals the
-    /// maximum session timeout, because a live client contacts its server at least that often.
+    /// How long an ended session must be remembered in order to reject late writes from its client. The maximum session
+    /// timeout is long enough, because a running client contacts its server at least once within that time.
     kept_ms: u64,
     recent: BTreeSet<SessionId>,
     before: BTreeSet<SessionId>,
@@ -218,9 +219,10 @@ const fn is_create(op: OpCode) -> bool {
     )
 }
 
-/// Returns whether a write creates an ephemeral node. Java ZooKeeper checks only `create` and `create2`. This function
-/// also checks `createContainer` and `createTTL`, because they too create an ephemeral node if their flags ask for one.
-/// No client sends such flags on purpose.
+/// Returns whether a write creates an ephemeral node.
+///
+/// Unlike Java ZooKeeper, which checks only `create` and `create2` requests, this also checks `createContainer` and
+/// `createTTL`. Well-behaved clients never set the ephemeral flag on those two, but the flag takes effect if they do.
 pub(super) fn makes_ephemeral(request: &Request<'_>) -> bool {
     let is_ephemeral =
         |create: &CreateRequest<'_>| CreateMode::from_flags(create.flags).is_some_and(CreateMode::is_ephemeral);

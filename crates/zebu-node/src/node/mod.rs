@@ -1,12 +1,14 @@
 //! State of sessions, prepared transactions and waiting requests.
 //!
-//! A [`Node`] consists of state shared by all roles and state specific to the current role (its `duty`). Client
-//! requests arrive in `requests`, where a standalone server or leader turns writes into transactions. A learner instead
-//! forwards writes to the leader and receives the resulting transactions as proposals (`learn`). Committed transactions
-//! are applied the same way in all roles (`commit`).
+//! A [`Node`] consists of state shared by all roles and state specific to the current role (the `duty` field). The main
+//! submodules are:
 //!
-//! When a role ends, the node closes all client connections and drops the role's state. In-flight transactions are
-//! kept.
+//! - `requests` receives client requests and, on a leader or standalone server, turns writes into transactions.
+//! - `learn` forwards a learner's writes to the leader, and receives the resulting proposals.
+//! - `commit` applies committed transactions, in the same way for all roles.
+//!
+//! When the server leaves a role, it closes all client connections and drops that role's state, but keeps the
+//! transactions that are in flight.
 
 use alloc::vec::Vec;
 
@@ -60,8 +62,8 @@ pub struct NodeConfig {
     pub local_session_upgrading: bool,
     /// `reconfigEnabled`: clients may change the ensemble's configuration.
     pub reconfig_enabled: bool,
-    /// `standaloneEnabled`: a configuration with a single server means standalone mode. A running ensemble cannot
-    /// switch to that mode, so when this is set, a reconfiguration must keep at least two voters.
+    /// `standaloneEnabled`: whether a server runs standalone if the configuration lists no other server. If set, a
+    /// reconfiguration must leave at least two voters, because a running ensemble cannot switch to standalone mode.
     pub standalone_enabled: bool,
     /// `multiAddress.enabled`: a server may have several addresses. All servers must have the same setting.
     pub several_addresses: bool,
@@ -113,9 +115,10 @@ pub enum NodeRole {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
-/// A session's owner: the server that the session's client last connected to. Leaders track this, and so do followers
-/// that serve observers. They remember the owner after the client disconnects, in order to recognize delayed requests
-/// forwarded by other servers.
+/// A session's owner: the server that the session's client last connected to.
+///
+/// Owners are tracked by the leader, and by followers that serve observers. The owner is remembered even after the
+/// client disconnects, so that delayed requests from the client's previous servers can still be rejected.
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,7 +196,8 @@ impl<C: Connection> Common<C> {
         made_by == server_byte(self.config.sid, self.settings.owner_rules) as u64
     }
 
-    /// Enters a new role. All sessions in the tree are kept, but no clients are connected yet.
+    /// Resets the client state when the server takes a new role. The server then tracks every session in the tree, but
+    /// has no connected clients.
     fn begin_role(&mut self, replica: &Replica, now: Now) {
         replica.lead_from(Zxid::ZERO);
         self.clients = Clients::with_sessions_of(replica.tree(), self.config.tick_ms, now.mono);
@@ -210,10 +214,10 @@ impl<C: Connection> Common<C> {
 }
 
 impl<C: Connection> Node<C> {
-    /// Creates a standalone server's node from the state in `replica`. All sessions start with their full timeout.
+    /// Creates the `Node` for a standalone server from the state in `replica`. Every session's timeout starts afresh.
     ///
-    /// Like Java ZooKeeper, a standalone server ignores any `myid` file in its data directory and always issues session
-    /// ids as server 1.
+    /// As in Java ZooKeeper, a standalone server ignores any `myid` file and always uses server id 1 in its session
+    /// ids.
     ///
     /// Source: `ZooKeeperServer.createSessionTracker`.
     #[must_use]
@@ -222,8 +226,9 @@ impl<C: Connection> Node<C> {
         let mut node = Self::in_ensemble(config, replica, now);
         let digests = &mut node.common.history.digests;
         if digests.trust() {
-            // The tree may be inconsistent: its snapshot was taken during writes, and the log lacks some of those
-            // writes. A standalone server cannot fetch them from another server, so record a digest mismatch.
+            // The tree may be inconsistent: its snapshot was taken during writes, and some of those writes are missing
+            // from the log. A standalone server has no leader that could resend them, so make the problem visible by
+            // counting it as a digest mismatch.
             digests.divergences += 1;
         }
         node.common.begin_role(replica, now);
@@ -285,16 +290,17 @@ impl<C: Connection> Node<C> {
         self.duty = Duty::Deciding(deciding);
     }
 
-    /// Enters the learner (follower or observer) role. Call this once both this server and a quorum have synchronized
-    /// with the leader of `epoch`. This server may still have committed transactions to apply.
+    /// Enters the learner (follower or observer) role.
+    ///
+    /// Call this once the leader of `epoch` has synchronized with this server and with a quorum. There is no need to
+    /// apply all committed transactions first.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
         common.begin_role(replica, now);
         common.history.begun = Zxid::epoch_start(epoch);
-        // Start checking digests at the last committed transaction. Earlier digests may not match, because the leader's
-        // tree can change while it is being copied to this server. The leader sends and commits all such changes before
-        // UPTODATE, so the copy is consistent as of the last committed transaction. Source: `LearnerHandler.run`,
-        // before UPTODATE.
+        // Skip digest checks until the last committed transaction is applied. The leader may have applied writes while
+        // it was sending its snapshot, so this server's tree may be inconsistent until those writes are replayed here.
+        // By now, the leader has sent and committed all of them. Source: `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
         self.duty = Duty::Learning(Learning::new(now.mono));
     }
@@ -343,9 +349,10 @@ impl<C: Connection> Node<C> {
         abandoned
     }
 
-    /// Switches to a new tree, read from disk or received from the leader. `is_fuzzy` means that the tree was copied
-    /// while writes were in progress. Such a tree becomes consistent only once the transactions that the leader sends
-    /// with it have been applied.
+    /// Switches to a new tree, read from disk or received from the leader.
+    ///
+    /// Set `is_fuzzy` if the tree comes from a snapshot that was taken during writes. Such a tree may be inconsistent
+    /// until the leader has sent those writes and this server has applied them.
     ///
     /// # Panics
     /// If this server is serving clients.
@@ -413,8 +420,8 @@ impl<C: Connection> Node<C> {
         self.common.refuses_writes = refuses_writes;
     }
 
-    /// Returns the batch of transactions that are waiting to be logged, so that the caller can record that they have
-    /// been proposed to the followers.
+    /// Returns the transactions that are waiting to be logged. The reference is mutable so that the caller can mark
+    /// them as proposed to the followers.
     pub const fn log_mut(&mut self) -> &mut LogBatch {
         &mut self.common.history.log
     }

@@ -14,8 +14,8 @@ use super::{Node, NodeConfig};
 use crate::connection::Connection;
 use crate::read::Replica;
 
-/// What the leader knows about the ensemble's configuration and its followers. The code that runs the `Node` updates
-/// this whenever it changes.
+/// The leader's view of the ensemble: the latest configuration, and which followers are in sync. The owner of the
+/// `Node` must keep this up to date.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
     /// The most recently proposed configuration.
@@ -135,9 +135,9 @@ fn changed(
         );
         return Err((ErrorCode::BadVersion, why));
     }
-    // The new configuration uses this transaction's zxid as its version, so the zxid must exceed the current version.
-    // Normally it does, because the current version is an earlier zxid. If it does not, the configuration files contain
-    // a bogus version, for example after a manual edit.
+    // Configuration versions must increase, and the new version will be this transaction's zxid. The current version is
+    // normally an earlier zxid, so this check fails only if the configuration files contain a bogus version, for
+    // example after a manual edit.
     if context.zxid.0 <= last_seen.version.0 {
         let why = alloc::format!(
             "the configuration files have the impossible version {}; correct it on all servers",

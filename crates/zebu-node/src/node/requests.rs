@@ -55,7 +55,7 @@ pub fn needs_node(op: i32, is_in_ensemble: bool) -> bool {
     OpCode::is_client_write(op) || op == OpCode::Sync.code() && is_in_ensemble
 }
 
-/// Totals for requests that will never be answered, because their connection has closed.
+/// The number and total size of requests that will get no reply because their connection has closed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Abandoned {
     /// Number of requests.
@@ -71,7 +71,7 @@ impl Abandoned {
     }
 }
 
-/// A request made within a session, by a client of this server or of a learner.
+/// A client request together with its session. The client may be connected to this server or to a learner.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionRequest<'a> {
     /// The session.
@@ -102,26 +102,27 @@ pub(super) struct Queued {
 pub(super) enum PendingKind {
     /// The request waits until its transaction is applied.
     Write(Create2Elements),
-    /// The request waits for earlier writes on its connection.
+    /// A read request. It runs once the earlier writes on its connection have been applied.
     Read { ids: Arc<[Id]>, body: Box<[u8]> },
-    /// A sync request. It first waits for confirmation that the leader is still leading. It then waits until all
-    /// transactions committed by that time have been applied.
+    /// A sync request. The reply is sent once the leader has confirmed that it still leads, and all transactions
+    /// committed up to that point have been applied.
     Sync {
         body: Box<[u8]>,
         /// The last transaction that must be applied before replying. `None` until the sync has been confirmed.
         due: Option<Zxid>,
     },
-    /// The request waits for earlier writes, and is then refused.
+    /// A rejected request. The error reply is sent once the connection's earlier writes have been applied.
     Refused(ErrorCode),
     /// A closeSession request for a local session. It waits for earlier writes, and then closes the session.
     CloseLocal,
-    /// The request arrived after its session had ended or moved to another connection. It waits for earlier writes, and
-    /// is then dropped without a reply.
+    /// A request that arrived after its session had ended or moved to another connection. It is dropped without a reply
+    /// once the connection's earlier writes have been applied.
     Dropped,
-    /// A barrier in the queue, not a real request. After a client reconnects, its new requests wait here until the
-    /// writes from its previous connections have taken effect. The wait ends when the transaction with zxid `due` is
-    /// applied. A learner has to ask the leader for that zxid with a sync request, so `due` is `None` until the leader
-    /// replies.
+    /// A barrier that holds back a reconnected client's requests until the writes from its previous connections have
+    /// been applied.
+    ///
+    /// The barrier is lifted once transaction `due` is applied. On a learner, `due` is `None` until a sync with the
+    /// leader has completed.
     EarlierWrites { due: Option<Zxid> },
     /// A connect request for a new session. It is answered once the createSession transaction is applied.
     Connect {
@@ -160,11 +161,12 @@ pub(super) struct Requester {
 impl<C: Connection> Node<C> {
     /// Handles requests from a client with a session.
     ///
-    /// If the session has ended or moved to another connection, the requests are dropped: the old connection is about
-    /// to close, and its requests must not take effect after those on the new one. Java ZooKeeper only detects a move
-    /// to another server, and reports an error in that case.
+    /// The requests are dropped if the session has ended or moved to another connection. Their connection is about to
+    /// close anyway, and they must not take effect after requests sent on a newer connection. (Java ZooKeeper replies
+    /// with an error if the session has moved to another server, but does not notice a new connection to the same
+    /// server.)
     ///
-    /// Returns the requests that will never be answered because their connection has already closed.
+    /// If the connection has already closed, returns the number and total size of the discarded requests.
     pub fn requests(&mut self, replica: &Replica, requests: &ClientRequests, now: Now) -> Abandoned {
         let ClientRequests {
             conn,
@@ -215,8 +217,8 @@ impl<C: Connection> Node<C> {
         Abandoned::default()
     }
 
-    /// Starts handling a request according to this server's role. The result says what the request must wait for in the
-    /// connection's queue, and which reply to send afterwards.
+    /// Starts handling a request according to this server's role. Returns the kind of entry to add to the connection's
+    /// queue, which determines when and how the server replies.
     fn admit_request(
         &mut self,
         replica: &Replica,
@@ -251,9 +253,10 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Starts handling a sync request. Before replying, this server must have every transaction that has been
-    /// acknowledged to any client. To be sure of that, a learner asks the leader, and a leader checks that a quorum
-    /// still follows it.
+    /// Starts handling a sync request.
+    ///
+    /// Before replying, this server must be sure that it has every write that was acknowledged to any client. A learner
+    /// therefore forwards the sync to the leader, and a leader checks that it still has a quorum.
     fn sync(&mut self, conn: ConnId, request: &SessionRequest<'_>) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
@@ -270,13 +273,14 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a request from a learner: a client write, or a request to create or close a session. Always produces a
-    /// transaction, because the learner waits for one with this session and xid.
+    /// Handles a request from a learner: a client write, or a request to create or close a session.
     ///
-    /// Even operations that clients should never send produce a transaction, because Java learners forward three of
-    /// them: `createSession`, `deleteContainer` and, before releases 3.8.5 and 3.9.3, `check`. A forwarded
-    /// `deleteContainer` is refused with an error transaction, because only the leader may issue that operation. (A
-    /// Java leader executes it without checking ACLs.)
+    /// Every request produces a transaction, because the learner waits for one with the request's session and xid. This
+    /// includes operations that clients should never send, but that Java learners forward anyway: `createSession`,
+    /// `deleteContainer` and (before releases 3.8.5 and 3.9.3) `check`.
+    ///
+    /// A forwarded `deleteContainer` produces an error transaction, because only the leader may issue that operation.
+    /// (A Java leader executes it without checking ACLs.)
     ///
     /// Source: `PrepRequestProcessor.pRequest`, `SessionTrackerImpl.checkSession`.
     pub fn learner_request(&mut self, replica: &Replica, learner: LearnerKey, request: &SessionRequest<'_>, now: Now) {
@@ -312,9 +316,9 @@ impl<C: Connection> Node<C> {
         }
         let counts = |kind: &PendingKind| match kind {
             PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
-            // On a learner, count pending writes as abandoned now: once the client is gone, the learner can no longer
-            // match their transactions to this connection. A leader or standalone server counts each write later, when
-            // it is applied.
+            // A learner counts pending writes as abandoned right away, because it will be unable to match their
+            // transactions to the closed connection later. A leader or standalone server counts them when it applies
+            // them.
             PendingKind::Write(_) => is_learning,
             _ => true,
         };
@@ -341,10 +345,11 @@ impl Deciding {
         }
     }
 
-    /// Creates the transaction for a request. Returns an error code if the request is refused without a transaction.
+    /// Creates the transaction for a request. Returns an error code if the request is rejected without creating one.
     ///
-    /// For a multi, returns the positions of its create2 operations, whose results must include a `Stat`. The caller
-    /// cannot get these positions from the transaction, which usually records a create2 as a plain create.
+    /// For a multi, returns the positions of the create2 operations, so that the caller can include a `Stat` in their
+    /// results. The transaction itself does not identify them, because a create2 in a multi is usually logged as a
+    /// plain create.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -388,7 +393,8 @@ impl Deciding {
             }
             Ok(Request::CloseSession) => self.pending.refuse(&context, ErrorCode::SessionExpired),
             Ok(request) => self.pending.prepare(replica.tree(), &context, &request),
-            // As in Java ZooKeeper, a multi that cannot be decoded uses up a zxid; other undecodable requests do not.
+            // As in Java ZooKeeper, an undecodable multi produces an error transaction, whereas other undecodable
+            // requests are rejected without a transaction.
             Err(_) if op == OpCode::Multi => self.pending.refuse(&context, ErrorCode::MarshallingError),
             Err(_) => return Err(ErrorCode::MarshallingError),
         };
@@ -407,12 +413,13 @@ impl Deciding {
         Ok(create2)
     }
 
-    /// Returns whether to accept writes from `session` on the assumption that it is a local session. A session created
-    /// by this server must be one of its live local sessions. For a session created elsewhere, this server relies on
-    /// the other server to have made that check.
+    /// Returns whether `session` could be a live local session on some server, in which case its writes are accepted.
     ///
-    /// Returns `false` for a global session that ended recently. A learner that is not yet aware that the session has
-    /// ended may still forward writes for it, and those must be refused. (Java ZooKeeper carries out such writes.)
+    /// This server can verify only its own local sessions. For a session created by another server, it trusts that
+    /// server to have verified the session before forwarding the write.
+    ///
+    /// Returns `false` for a global session that ended recently, because a lagging learner may still forward writes for
+    /// it. Those writes must be rejected, although Java ZooKeeper executes them.
     fn may_be_local<C: Connection>(&self, common: &Common<C>, session: SessionId) -> bool {
         let leading = self.leading.as_ref();
         let was_global = leading.is_some_and(|leading| leading.recently_ended.contains(session));
@@ -451,8 +458,8 @@ impl Deciding {
                 }
                 return Ok(());
             }
-            // Any learner may close a session, even if another server is recorded as the session's owner. The client
-            // may have reconnected to this learner in the meantime.
+            // Accept closeSession from any learner, not just the session's recorded owner, because the client may have
+            // moved to this learner since the owner was recorded.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
             _ if common.refuses_writes => return Err(ErrorCode::NotReadOnly),
@@ -521,9 +528,10 @@ impl Deciding {
 
 // Replies to writes.
 
-/// The positions of the create2 operations in a multi, in order. These operations are usually logged as plain creates
-/// (see [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)). Their positions are kept because
-/// clients still expect each create2 result to include the node's metadata.
+/// The positions of the create2 operations in a multi, in order.
+///
+/// The reply must include a `Stat` for each of these operations. The transaction does not identify them, because they
+/// are usually logged as plain creates (see [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)).
 #[derive(Default)]
 pub(super) struct Create2Elements(Box<[usize]>);
 

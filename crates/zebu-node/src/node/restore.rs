@@ -1,7 +1,8 @@
 //! Restores the tree from a snapshot using ordinary transactions.
 //!
-//! [`zebu_tree::Restoration`] determines the necessary changes, and the node turns them into transactions. These are
-//! logged, replicated and applied as usual, so every server ends up with the same tree and watches fire.
+//! [`zebu_tree::Restoration`] determines the necessary changes, and the `Node` turns them into transactions. These are
+//! logged, replicated and applied like any others. As a result, watches fire as usual, and every server ends up with
+//! the same tree.
 
 use alloc::vec::Vec;
 
@@ -25,12 +26,14 @@ pub enum RestoreStep {
 }
 
 impl<C: Connection> Node<C> {
-    /// Performs one step of restoring the tree from a snapshot. Returns a zxid for the caller to wait for. The step is
-    /// complete once the transaction with that zxid has been applied.
+    /// Performs one step of restoring the tree from a snapshot. The step is complete once the transaction with the
+    /// returned zxid has been applied.
     ///
-    /// Returns `None` if the step is not possible: this server is neither standalone nor a leader, it has lost its
-    /// leadership since [`RestoreStep::Begin`], or its disk is nearly full. The restore must then start over on the
-    /// current leader.
+    /// Returns `None` in the following cases, after which the restore must start over on the current leader:
+    ///
+    /// - This server is neither standalone nor the leader.
+    /// - This server has lost leadership at some point since [`RestoreStep::Begin`].
+    /// - This server's disk is nearly full.
     pub fn restore(&mut self, replica: &Replica, step: RestoreStep, now: Now) -> Option<Zxid> {
         let Duty::Deciding(deciding) = &mut self.duty else {
             return None;

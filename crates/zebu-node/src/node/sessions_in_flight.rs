@@ -6,9 +6,10 @@ use zebu_proto::{SessionId, Zxid};
 
 use super::commit::InFlight;
 
-/// An index of in-flight transactions, keyed by session. The index is only queried when a client reconnects, and is
-/// updated lazily, so it costs nothing at other times. Even when thousands of clients reconnect at once, each
-/// transaction is examined only once.
+/// An index of in-flight transactions, keyed by session.
+///
+/// The index is needed only when a client reconnects, so it is updated on lookup rather than on every write. Each
+/// transaction is indexed at most once, even if thousands of clients reconnect at the same time.
 #[derive(Default)]
 pub(super) struct SessionsInFlight {
     /// Maps each session to the zxid of its latest transaction, considering only zxids up to `until`. An entry may

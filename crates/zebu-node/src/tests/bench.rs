@@ -291,7 +291,7 @@ impl Bench {
         self.node.requests(&self.replica, &requests, self.now);
     }
 
-    /// Makes the log durable, and completes everything that was waiting for it.
+    /// Simulates a log flush: commits and applies all pending transactions, and sends the replies.
     pub(super) fn settle(&mut self) {
         let batch = self.node.take_log(LogBatch::default());
         if let Some(zxid) = batch.last_zxid() {
@@ -395,7 +395,7 @@ pub(super) fn add_watch(xid: i32, path: &str, mode: i32) -> Frame {
     })
 }
 
-/// Returns the xid and error code of each reply in `got`.
+/// Returns the xid and error code of each reply among the messages that a client received.
 pub(super) fn replies(got: &[Got]) -> Vec<(i32, i32)> {
     got.iter()
         .filter_map(|got| match got {
@@ -405,7 +405,7 @@ pub(super) fn replies(got: &[Got]) -> Vec<(i32, i32)> {
         .collect()
 }
 
-/// Returns the type and path of each event in `got`.
+/// Returns the type and path of each watch event among the messages that a client received.
 pub(super) fn events(got: &[Got]) -> Vec<(i32, &str)> {
     got.iter()
         .filter_map(|got| match got {

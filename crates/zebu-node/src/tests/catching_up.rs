@@ -1,5 +1,5 @@
-//! Tests for clients that reconnect while their writes are in flight. Reads after reconnecting must reflect those
-//! writes. Otherwise a client could miss its own lock node and create a second one.
+//! Tests that a client that reconnects with writes in flight sees those writes in its subsequent reads. Otherwise, a
+//! client could conclude that its attempt to create a lock node had failed, and create a second one.
 
 extern crate std;
 
@@ -50,8 +50,8 @@ fn a_read_after_a_reconnect_waits_for_the_earlier_write() {
     }
 }
 
-/// A Java leader confirms a session immediately, even if it has not committed the session's earlier writes yet. So the
-/// learner itself must make the client wait for these writes.
+/// A learner must make a reconnecting client wait until its earlier writes have been applied. Session revalidation does
+/// not ensure this, because a Java leader replies to it without waiting for those writes to commit.
 #[test]
 fn a_learner_lets_a_returning_client_wait_for_its_earlier_write() {
     for is_local in [true, false] {
@@ -115,8 +115,8 @@ fn a_client_that_leaves_while_it_catches_up_has_no_request_to_count() {
     assert_eq!(replies(&got), [(1, 0)]);
 }
 
-/// The leader measures a session's timeout from the last activity reported by the learner. The next report must
-/// therefore include clients that were active after the previous report, even if they have since disconnected.
+/// A learner must report a client's latest activity to the leader even if the client has since disconnected. Otherwise
+/// the leader would count the timeout from an earlier report, and expire the session too soon.
 #[test]
 fn a_learner_reports_clients_that_were_active_and_have_left() {
     let mut members = Members::new(1, |_| {});
@@ -135,14 +135,13 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
     assert_eq!(learner.node.active_sessions(learner.now.mono).count(), 0);
 }
 
-/// A client that reconnects must wait until the writes from its previous connection have been applied. After a stall,
-/// thousands of clients may be waiting like this. The server must not scan all of them each time it applies a
-/// transaction.
+/// Applying a transaction must not involve scanning all reconnected clients that are waiting for their earlier writes
+/// to be applied. After a server stall, there can be thousands of such clients.
 #[test]
 fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
     const CLIENTS: usize = 6000;
-    /// Maximum factor by which the waiting clients may slow down the writes. If the server scanned all clients for each
-    /// transaction, the factor would be about twenty.
+    /// The writes may take at most this many times as long when reconnected clients are waiting for them. If the server
+    /// scanned all clients for each transaction, the writes would take about twenty times as long.
     const SLOWER_MAX: u32 = 6;
 
     let time_to_apply = |are_returning: bool| {

@@ -76,7 +76,8 @@ fn logged_kinds(batch: &LogBatch) -> Vec<CreateTxnKind> {
     batch.records().flat_map(kinds).collect()
 }
 
-/// Java servers up to 3.7.1 and 3.8.1 skip the whole multi if its log record contains a create2.
+/// By default, a create2 in a multi must be logged as a plain create. Otherwise Java servers up to 3.7.1 and 3.8.1
+/// would skip the whole multi.
 #[test]
 fn create2_in_a_multi_is_logged_as_a_create_for_older_servers() {
     let create_kind = CreateTxnKind::Create { ephemeral: false };

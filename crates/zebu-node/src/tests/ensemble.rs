@@ -160,9 +160,11 @@ fn a_learner_answers_a_write_after_the_leader_committed_it() {
     }
 }
 
-/// A client must be able to connect if its last seen zxid merely marks the start of an epoch that has begun. A new Java
-/// leader gives its clients such a zxid, although no transaction has it. If that leader is replaced before its first
-/// transaction, those clients appear to be ahead of the next leader's log.
+/// A server must accept a client whose last seen zxid is the start of the current or an earlier epoch, even if that
+/// zxid is beyond the end of the server's log.
+///
+/// A new Java leader reports the start of its epoch to clients as its last zxid. If it is replaced before it logs a
+/// transaction, those clients appear to be ahead of the next leader, although they have seen no newer data.
 #[test]
 fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     let mut members = Members::new(1, |_| {});
@@ -182,8 +184,8 @@ fn a_client_that_saw_only_the_start_of_an_epoch_may_connect() {
     }
 }
 
-/// Until the new epoch has a transaction, a follower reports the zxid of its last transaction, not the zxid that starts
-/// the epoch. Java ZooKeeper does the same.
+/// If a new epoch has no transactions yet, only the leader reports the start of that epoch as its last zxid. A follower
+/// still reports the zxid of the last transaction that it applied, as in Java ZooKeeper.
 #[test]
 fn only_the_leader_reports_the_start_of_its_epoch_as_last_zxid() {
     let mut members = Members::new(1, |_| {});
@@ -239,7 +241,8 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     assert_eq!(learner.node.active_sessions(learner.now.mono).count(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
-    // The leader may ping frequently, so the learner must not scan all of its clients for activity on every ping.
+    // The learner reports no activity until an eighth of a tick after its previous report. This saves it from scanning
+    // all of its clients on every ping from the leader.
     let now = learner.now.mono;
     assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 8 - 1)).count(), 0);
     let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 8)).collect();
@@ -272,8 +275,8 @@ fn a_late_write_from_the_previous_server_of_a_session_is_refused() {
     assert_eq!(replies(&members.learners[1].got(&new)), [(1, 0)]);
 }
 
-/// Only the leader removes containers, so learners must not wake up to do so. Regression test: once the first removal
-/// was due, each learner kept a CPU core busy.
+/// A learner must not schedule wake-ups for container removal, which is the leader's job. This is a regression test:
+/// learners used to spin at full CPU as soon as the first removal was due.
 #[test]
 fn a_learner_wakes_up_only_for_ticks() {
     let mut members = Members::new(1, |_| {});
@@ -318,8 +321,8 @@ const fn error(code: ErrorCode) -> Txn {
     Txn::Error { err: code.code() }
 }
 
-/// A Java learner may forward a request that clients are not supposed to send. The learner then waits for a result, so
-/// the leader must produce one.
+/// The leader must produce a transaction even for operations that clients are not supposed to send, because a Java
+/// learner may forward such an operation and then wait for the result.
 #[test]
 fn a_learner_receives_a_result_for_every_forwarded_request() {
     let mut members = Members::new(1, |_| {});
@@ -353,8 +356,9 @@ fn a_learner_receives_a_result_for_every_forwarded_request() {
     assert_eq!(told, expected.collect::<Vec<_>>());
 }
 
-/// A client can send a request with the createSession opcode. A Java follower forwards the request and waits for a
-/// transaction with the same xid. If none arrives, the follower never answers any of its clients again.
+/// If a client that already has a session sends a createSession request, the resulting transaction must carry the
+/// request's xid. A Java follower that forwards the request waits for that xid, and replies to none of its clients in
+/// the meantime.
 #[test]
 fn session_that_is_created_again_keeps_the_number_of_the_request() {
     let mut members = Members::new(1, |_| {});
@@ -383,15 +387,16 @@ fn session_that_is_created_again_keeps_the_number_of_the_request() {
     assert_eq!(records[0].txn, Txn::CreateSession { timeout_ms: 0 });
 }
 
-/// Some clients restart their xids on each connection, so requests on different connections can have the same xid.
+/// A new request must not receive the result of a write from the client's previous connection. The two can have the
+/// same xid, because some clients restart their xids on each connection.
 #[test]
 fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     let mut members = Members::new(2, |_| {});
     let old = members.client(0);
     members.learners[0].send(&old, &[create(1, "/old", CreateMode::Persistent)]);
     members.forward(0);
-    // The write from the old connection is proposed before the leader confirms the session on the new connection, and
-    // is committed afterwards.
+    // Propose the old connection's write now, but do not commit it until the client has resumed its session on another
+    // learner.
     let batch = members.leader.node.take_log(LogBatch::default());
     for learner in &mut members.learners {
         for (zxid, txn) in batch.records() {
@@ -421,8 +426,8 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     assert_eq!(replies(&members.learners[1].got(&new)), [(1, node_exists)]);
 }
 
-/// A client sends a sync and then a write. The replies must keep that order, even if the learner receives three
-/// messages from the leader at once: an earlier commit, the answer to the sync, and the commit of the write.
+/// If a client sends a sync and then a write, the learner must reply in that order. This must hold even if the leader's
+/// reply to the sync arrives in the same batch as the commits of that write and of an earlier one.
 #[test]
 fn a_sync_is_answered_before_later_requests_of_its_client() {
     let mut members = Members::new(1, |_| {});
@@ -463,9 +468,9 @@ fn a_sync_is_answered_before_later_requests_of_its_client() {
     assert_eq!(replies(&learner.got(&client)), [(1, 0), (2, 0)]);
 }
 
-/// Found by the simulator: a late request from the client's first connection was forwarded after the client had
-/// reconnected. The learner then matched the resulting transaction to a request on the second connection that had the
-/// same xid.
+/// When a client reconnects, the learner must stop forwarding requests from the old connection. Otherwise it could
+/// mistake the result of an old request for the result of a new request with the same xid. The simulator found this
+/// bug.
 #[test]
 fn revalidating_a_session_closes_its_previous_connection() {
     let mut members = Members::new(1, |_| {});
@@ -483,9 +488,9 @@ fn revalidating_a_session_closes_its_previous_connection() {
     assert!(members.leader.replica.tree().node("/new").is_some());
 }
 
-/// A client reconnects to a follower, and the follower asks the leader to revalidate the session. Before the answer
-/// arrives, the client moves to one of the follower's observers. When the answer does arrive, the follower must not
-/// serve the client's old connection.
+/// A client reconnects to a follower, but moves on to one of that follower's observers before the leader has
+/// revalidated the session. When the leader's reply arrives, the follower must not serve the connection that the client
+/// has abandoned.
 #[test]
 fn a_waiting_client_is_closed_when_its_session_moves_to_an_observer() {
     let mut members = Members::new(1, |_| {});
@@ -586,15 +591,17 @@ fn writes_of_an_ended_session_are_refused_without_effect() {
     assert!(members.leader.replica.tree().node("/late").is_none());
 }
 
-/// Once a learner serves clients, it must count every digest mismatch. Before that, it may ignore mismatches, because
-/// the tree it received from the leader can already include effects of later transactions. The learner must not wait
-/// for a first matching digest before it starts counting: if a transaction is missing, no digest ever matches.
+/// A learner must count every digest mismatch from the moment it starts serving clients.
+///
+/// Earlier mismatches may be ignored, because the leader's snapshot can include effects of later transactions. But it
+/// would be wrong to keep ignoring mismatches until a digest matches: a learner that had missed a transaction would
+/// never see a match, and so would never report the problem.
 #[test]
 fn a_learner_counts_every_transaction_with_a_wrong_digest() {
     for is_fuzzy in [false, true] {
         let mut members = Members::new(1, |_| {});
         let client = members.client(0);
-        // The learner does not receive this transaction.
+        // Commit a transaction on the leader without delivering it to the learner.
         members.learners[0].send(&client, &[create(1, "/lost", CreateMode::Persistent)]);
         members.forward(0);
         let batch = members.leader.node.take_log(LogBatch::default());

@@ -19,7 +19,7 @@ fn members() -> Members {
     })
 }
 
-/// Which of the servers created by [`members`] a client is connected to.
+/// The server that a test client connects to: the leader or the learner created by [`members`].
 #[derive(Clone, Copy, Debug)]
 enum At {
     Leader,
@@ -227,8 +227,8 @@ fn without_upgrading_a_local_session_cannot_create_ephemeral_nodes() {
     }
 }
 
-/// The leader cannot rely on learners to refuse ephemeral nodes for unknown sessions. This test simulates a learner
-/// that forwards requests without checking them.
+/// The leader must reject an ephemeral node for an unknown session, even if the learner forwarded the request without
+/// checking it.
 #[test]
 fn a_leader_creates_no_ephemeral_node_for_an_unknown_session() {
     let mut members = members();
@@ -249,8 +249,8 @@ fn a_leader_creates_no_ephemeral_node_for_an_unknown_session() {
     assert!(members.leader.replica.tree().node("/e").is_none());
 }
 
-/// The expired session's client may have held a lock. It must no longer be able to write, because another client may
-/// hold the lock now.
+/// The leader must reject writes from an expired session, because any lock that the session held may now belong to
+/// another client.
 #[test]
 fn a_leader_does_not_mistake_an_expired_session_for_a_local_one() {
     let mut members = members();
@@ -337,8 +337,9 @@ fn a_local_session_can_be_resumed_only_on_its_own_server() {
     }
 }
 
-/// Regression test for a bug found by the simulator. A server resumes local sessions without asking the leader. It used
-/// to do so without waiting for requests that were still in flight from the old connection.
+/// When a client resumes a local session, the server must wait for requests that are still in flight from the old
+/// connection. The simulator found that this wait was missing for local sessions, which are resumed without a round
+/// trip to the leader.
 #[test]
 fn a_resumed_local_session_does_not_receive_replies_to_earlier_requests() {
     let node_exists = ErrorCode::NodeExists.code();
@@ -483,7 +484,8 @@ fn a_read_only_server_disconnects_writing_clients_and_global_sessions() {
         wants(nobody, None),
         wants(nobody, Some(false)),
         wants(global, Some(false)),
-        // This session is global, so a server without a quorum cannot decide whether it has expired.
+        // A read-only server cannot resume a global session, because without a quorum it cannot tell whether the
+        // session has expired.
         wants(global, Some(true)),
         PendingConnect {
             last_zxid_seen: Zxid(77),
@@ -497,8 +499,8 @@ fn a_read_only_server_disconnects_writing_clients_and_global_sessions() {
     let unknown = bench.conn();
     bench.connect(&unknown, &wants(SessionId(1 << 56 | 4711), Some(true)));
     assert_eq!(bench.got(&unknown), [Got::Expired, Got::ClosedAfterOutput]);
-    // This unknown session must not be reported as expired. Its id comes from another server, which may have created
-    // the session while this server had no leader.
+    // An unknown session whose id was issued by another server must not be reported as expired. That server may have
+    // created the session while the read-only server was cut off from the ensemble.
     let living = bench.conn();
     bench.connect(&living, &wants(SessionId(2 << 56 | 4711), Some(true)));
     assert_eq!(bench.got(&living), [Got::Closed]);

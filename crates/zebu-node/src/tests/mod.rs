@@ -1,4 +1,4 @@
-//! Tests the node, the replica and the watches together, from the clients' point of view.
+//! Tests `Node`, `Replica` and `WatchTable` together, from the clients' point of view.
 
 mod bench;
 mod catching_up;

@@ -84,8 +84,8 @@ fn an_unknown_operation_is_answered_in_order_and_closes_the_connection() {
     assert_eq!(got[2], Got::ClosedAfterOutput);
 }
 
-/// A small multiRead request can ask for the same znode many times. The server must refuse rather than build a huge
-/// reply.
+/// The server must reject a multiRead whose reply would be huge. Even a small request can produce such a reply by
+/// reading the same znode many times.
 #[test]
 fn a_multi_read_with_a_huge_reply_is_refused() {
     let mut bench = Bench::new();

@@ -38,7 +38,8 @@ fn a_session_exists_once_its_transaction_is_durable() {
     assert_eq!(bench.replica.tree().session_timeout(conn.session()), Some(4000));
 }
 
-/// If the clock is set back, a server can start twice with the same timestamp.
+/// Session ids must be unique even if a server starts twice at the same wall-clock time, which can happen if the clock
+/// is set back.
 #[test]
 fn two_starts_in_one_millisecond_issue_different_session_ids() {
     let ids = [7, 8].map(|salt| {
@@ -176,8 +177,8 @@ fn an_expired_session_loses_its_ephemeral_nodes_and_its_connection() {
     check_refused(&mut bench, &resume_request(client.session()));
 }
 
-/// The server may stop reading from a connection that has requests in progress. The client then looks idle even if it
-/// is active, so its session must not expire during that time.
+/// A session must not expire while its client is waiting for a reply. The server may stop reading from the connection
+/// during that time, which makes even an active client look idle.
 #[test]
 fn a_session_waiting_for_a_reply_does_not_expire() {
     let mut bench = Bench::new();
@@ -251,10 +252,11 @@ fn recovered_sessions_start_with_their_full_timeout() {
     assert_eq!(bench.got(&new), [Got::Connected]);
 }
 
-/// As in Java ZooKeeper, a standalone server's session ids always have 1 as their top byte, even if the server has a
-/// `myid` file. Using the server id unchanged would be unsafe, because an id such as 128 would make the session ids
-/// negative. With 3.5.3 TTL emulation, a negative `ephemeralOwner` means a TTL, so ephemeral znodes would be mistaken
-/// for TTL znodes.
+/// A standalone server must delete a closed session's ephemeral znodes, whatever server id its `myid` file contains.
+///
+/// The top byte of a session id is normally the server id, so a server id such as 128 could produce negative session
+/// ids. With `emulate353TTLNodes`, those would be mistaken for TTLs. Like Java ZooKeeper, a standalone server avoids
+/// this by always using 1 as the top byte.
 #[test]
 fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     let settings = Settings {
@@ -278,8 +280,8 @@ fn a_standalone_server_deletes_ephemeral_nodes_whatever_its_server_id() {
     }
 }
 
-/// At startup, a server deletes ephemeral nodes whose session no longer exists. It must keep TTL nodes, although
-/// without `extendedTypesEnabled` their `ephemeralOwner` also looks like the id of a nonexistent session.
+/// At startup, a server deletes ephemeral nodes whose session no longer exists, but it must keep TTL nodes. The two are
+/// easy to confuse: if `extendedTypesEnabled` is off, the TTL in `ephemeralOwner` looks like an unknown session id.
 #[test]
 fn only_real_ephemeral_nodes_are_deleted_when_a_server_starts_without_their_session() {
     let mut bench = Bench::new();

@@ -16,7 +16,7 @@ fn watch(xid: i32, op: OpCode, path: &str) -> Frame {
     read(xid, op, path, true)
 }
 
-/// Creates a server with the node `/a`, a client that sets watches, and a client that writes.
+/// Returns a server that contains the node `/a`, and two of its clients: a watcher and a writer.
 fn setup() -> (Bench, FakeConn, FakeConn) {
     let mut bench = Bench::new();
     let watcher = bench.client();
@@ -25,7 +25,7 @@ fn setup() -> (Bench, FakeConn, FakeConn) {
     (bench, watcher, writer)
 }
 
-/// Returns the events that the watching client receives after a request from the writing client.
+/// Sends `request` from `writer`, and returns the events that `watcher` receives as a result.
 fn events_after(
     bench: &mut Bench,
     watcher: &FakeConn,
@@ -257,8 +257,8 @@ fn a_reconnected_client_receives_the_events_it_missed() {
     assert_eq!(events(&got), expected);
     assert_eq!(replies(&got), [(-8, 0)]);
     assert!(matches!(got[0], Got::Event { zxid: -1, .. }));
-    // These watches remain: the data watch on /zookeeper, the exists watch on /never, both watches on /p, and the data
-    // watch on /r.
+    // Five watches remain: data watches on /zookeeper and /r, an exists watch on /never, and a data and a child watch
+    // on /p.
     assert_eq!(bench.watches.len(), 5);
     assert_eq!(
         events_after!(bench, watcher, writer, create(5, "/never", CreateMode::Persistent)),

@@ -12,8 +12,8 @@ pub(super) const NONE: u32 = u32::MAX;
 /// Number of records in a page.
 const PAGE: usize = 1024;
 
-/// Maximum number of hash buckets (chains) by which the table shrinks each time a record is removed. A value above one
-/// lets the bucket count fall faster than the record count.
+/// Maximum number of hash buckets (chains) to drop each time a record is removed. This is more than one so that a table
+/// with too many buckets gradually sheds the excess.
 const CHAINS_PER_REMOVAL: usize = 2;
 
 /// A record whose hash never changes.
@@ -27,8 +27,8 @@ pub(super) struct Table<T> {
     roomy: u32,
     /// Head of the list of unallocated pages.
     vacant: u32,
-    /// The index of the first record in each hash chain. The indices are split across several vectors, so that none has
-    /// to be copied when the table grows.
+    /// The index of the first record in each hash chain. Stored in several small vectors rather than one large one, so
+    /// that growing the table never requires a large copy.
     chains: Vec<Vec<u32>>,
     chain_count: usize,
     len: usize,
@@ -50,8 +50,8 @@ impl<T> Unused<T> {
         }
     }
 
-    /// Frees the discarded pages held in this buffer. Also reserves room for the pages that the table may discard while
-    /// removing the next `removals` records, so that those removals need not allocate.
+    /// Frees the pages that the table has discarded. Also reserves space to hold more discarded pages, so that the
+    /// table can remove another `removals` records without allocating.
     pub(super) fn free(&mut self, removals: usize) {
         self.pages.clear();
         self.pages.reserve(removals);
@@ -70,8 +70,8 @@ struct Page<T> {
     /// the list.
     free: u32,
     used: usize,
-    /// Links in the list of pages with free entries (`Table::roomy`). The list of unallocated pages (`Table::vacant`)
-    /// uses only `next`.
+    /// This page's neighbours in the doubly linked list of pages that have free entries (`Table::roomy`). An
+    /// unallocated page is instead in a singly linked list (`Table::vacant`), and does not use `previous`.
     previous: u32,
     next: u32,
 }
@@ -206,8 +206,8 @@ impl<T: Hashed> Table<T> {
                 within += 1;
             }
             (page, within) = (page + 1, 0);
-            // Count the move to the next page as one examined slot. Otherwise, `count` would not limit how many empty
-            // pages a single call scans.
+            // Moving to the next page also counts against the `count` limit. Otherwise a single call could scan any
+            // number of empty pages.
             left = left.saturating_sub(1);
         }
         None
@@ -315,8 +315,10 @@ impl<T: Hashed> Table<T> {
         &mut self.chains[place / PAGE][place % PAGE]
     }
 
-    /// Returns the index of the hash chain for `hash`. The index consists of the hash's low bits. If that chain does
-    /// not exist yet, the highest of those bits is dropped. For example, with six chains, hash 7 selects chain 3.
+    /// Returns the index of the hash chain for `hash`.
+    ///
+    /// Uses as many of the hash's low bits as are needed to address every chain, or one bit fewer if the result is out
+    /// of range. For example, with six chains, hash 7 (`0b111`) is out of range and selects chain 3 (`0b11`).
     const fn place(&self, hash: u32) -> usize {
         let mask = self.chain_count.next_power_of_two() - 1;
         let place = hash as usize & mask;

@@ -45,8 +45,11 @@ fn settings() -> Settings {
     }
 }
 
-/// Creates a table with watches. Connection 1 watches only the children of `/p`. Connections 2 and 4 watch the data of
-/// `/p`; connection 4 does so in two modes, and also watches ten other paths.
+/// Creates a table with these watches:
+///
+/// - Connection 1: a child watch on `/p`.
+/// - Connection 2: a data watch on `/p`.
+/// - Connection 4: a data watch and a recursive watch on `/p`, plus watches on ten other paths.
 fn table() -> WatchTable<Conn> {
     let mut table = WatchTable::new(7);
     table.add_child(&Conn(1), "/p", WatchMode::Standard);

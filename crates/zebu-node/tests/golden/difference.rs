@@ -1,5 +1,5 @@
-//! Intentional differences between the bytes sent by this node and by a Java server. Differences that show up when
-//! comparing complete servers are listed in `interop/differences.toml`.
+//! Intentional differences between zebu's output and the recorded output of a Java server. For the differences seen in
+//! end-to-end tests of running servers, see `interop/differences.toml`.
 
 use std::collections::BTreeSet;
 
@@ -10,22 +10,23 @@ use zebu_proto::{ErrorCode, OpCode, Stat, Xid, Zxid};
 
 use super::fixture::{Frame, Logged, Release, Run};
 
-/// Steps whose replies differ from Java ZooKeeper 3.9's.
+/// Steps in the recording where zebu replies differently from Java ZooKeeper 3.9.
 ///
-/// * `set-watches/null-list`: Java decodes the lists one at a time, so it sends the missed events for the first list
-///   before it finds that the second list is null. This node decodes the whole request first.
-/// * `multi/bad-flags`: Java 3.9 refuses the whole request as malformed. This node reports the invalid element, like
-///   3.8.
-/// * `error/set-data-null-path`: Java treats a null path in a setData as a bad argument, and creates a transaction for
-///   the error. This node refuses every null path as malformed, without a transaction.
+/// - `set-watches/null-list`: Java decodes the lists one at a time, so it sends the missed events for the first list
+///   before it finds that the second list is null. Zebu decodes the whole request first.
+/// - `multi/bad-flags`: Java 3.9 rejects the whole request as malformed. Zebu, like Java 3.8, reports an error for the
+///   invalid operation.
+/// - `error/set-data-null-path`: Java treats a null path in a setData as a bad argument, and logs an error transaction.
+///   Zebu rejects every null path as malformed, and logs nothing.
 const FROM_395: [&str; 3] = ["error/set-data-null-path", "multi/bad-flags", "set-watches/null-list"];
 
-/// Steps whose replies differ from Java ZooKeeper 3.8's. In addition, events from 3.8 have zxid −1 instead of the
-/// transaction's zxid.
+/// Steps in the recording where zebu replies differently from Java ZooKeeper 3.8.
 ///
-/// * `check-watches/persistent`, `remove-watches/persistent-none`, `remove-watches/persistent`,
+/// - `check-watches/persistent`, `remove-watches/persistent-none`, `remove-watches/persistent`,
 ///   `remove-watches/recursive`: 3.8 does not recognize the persistent watch types.
-/// * `multi/create2`: 3.8 answers a create2 in a multi like a create.
+/// - `multi/create2`: inside a multi, 3.8 replies to a create2 as if it were a plain create.
+///
+/// Watch events also differ, in every step: 3.8 sends zxid −1 instead of the transaction's zxid.
 const FROM_380: [&str; 7] = [
     "check-watches/persistent",
     "error/set-data-null-path",
@@ -141,7 +142,7 @@ impl<'a> Differences<'a> {
             let err = ErrorCode::BadArguments.code();
             expected.txn = Txn::Multi(vec![Txn::Error { err }]);
             expected.header.op = OpCode::Multi;
-            // The transaction does not change the tree, so the digest is the same as after the previous transaction.
+            // A failed multi does not change the tree, so expect the same digest as in the previous transaction.
             let before = self
                 .run
                 .log
@@ -213,9 +214,10 @@ fn with_create2(bytes: &[u8]) -> Vec<u8> {
     record.to_vec()
 }
 
-/// Converts Java's log record of a failed multi into the record that zebu writes. The two differ in the operations
-/// before the one that failed. Java logs those operations as successful, and turns them into errors with code 0 when it
-/// applies the transaction. zebu logs them as errors in the first place.
+/// Converts Java's log record of a failed multi into the record that zebu writes.
+///
+/// Java logs the operations that precede the failed one as successful, and changes them to errors with code 0 only when
+/// it applies the transaction. Zebu logs them as such errors from the start.
 fn without_reverted_elements(bytes: &[u8]) -> Vec<u8> {
     let mut record = TxnRecord::decode(bytes).unwrap();
     let Txn::Multi(elements) = &mut record.txn else {

@@ -1,10 +1,10 @@
-//! Replays the requests that Java clients sent to a Java server, in the same order. This node must send the same
-//! replies and write the same log, byte for byte.
+//! Replays recorded requests from Java clients against zebu. The replies and the log must match those of the recorded
+//! Java server byte for byte, apart from the exceptions listed in [`difference`].
 //!
-//! The recording is in `crates/zebu-proto/testdata` and described in the README there. Bytes can be compared directly
-//! because the replay uses the same session ids, passwords and timestamps: session ids are derived from the server's
-//! start time, passwords from the session ids, and transaction timestamps come from the recorded log. [`difference`]
-//! lists the remaining differences.
+//! An exact comparison is possible because the test reuses the recorded server's start time and transaction timestamps.
+//! The start time determines the session ids, which in turn determine the session passwords.
+//!
+//! The recording is in `crates/zebu-proto/testdata`; see the README there.
 
 mod difference;
 mod fixture;

@@ -182,8 +182,8 @@ impl<'a> Server<'a> {
         }
     }
 
-    /// Returns the current time for the replay. The wall clock is set to the time at which the recorded Java server
-    /// proposed the transaction that comes next.
+    /// Returns the simulated current time. The wall-clock time is the timestamp of the next transaction in the
+    /// recording, so that zebu logs the same timestamp as the Java server did.
     fn now(&self) -> Now {
         let next = self.replica.tree().last_zxid().next();
         Now {

@@ -12,7 +12,7 @@ use crate::{OpCode, Zxid};
 /// The kind of watch that a client had before losing its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LostWatch {
-    /// A data watch, set by getData or by exists on an existing node.
+    /// A data watch, set by calling `getData` or `exists` on an existing node.
     Data,
     /// A watch set by exists on a missing node.
     Exist,

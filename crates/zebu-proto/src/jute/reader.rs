@@ -5,7 +5,7 @@ use alloc::string::String;
 
 use thiserror::Error;
 
-/// The input is not a valid record. This indicates a fault in the program that produced it.
+/// An error that indicates that the input is not a valid record. The fault lies with the program that wrote the input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("{kind} in {field}, at byte {offset} of the record")]
 pub struct DecodeError {
@@ -186,8 +186,8 @@ impl<'a> Reader<'a> {
             .ok_or_else(|| start.error(field, DecodeErrorKind::Null))
     }
 
-    /// Reads the number of elements in a vector. Returns `None` for a null vector. The sender can claim any number, so
-    /// limit it with [`Reader::capacity`] before allocating.
+    /// Reads the number of elements in a vector. Returns `None` for a null vector. The count is untrusted, so cap it
+    /// with [`Reader::capacity`] before using it to allocate memory.
     ///
     /// # Errors
     /// [`DecodeErrorKind::Short`] if fewer than 4 bytes are left.

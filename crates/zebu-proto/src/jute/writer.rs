@@ -15,8 +15,8 @@ pub trait Write {
         self.put(value.as_bytes());
     }
 
-    /// Appends a value. If the writer tracks its memory use, the value's bytes count toward the total. Use
-    /// [`Write::put_shared`] instead for znode data, which is in memory anyway and need not be counted.
+    /// Like [`Write::put_shared`], but counts the value toward the writer's memory usage, if the writer tracks that. Do
+    /// not use this for znode data, which the tree keeps in memory anyway.
     fn put_counted(&mut self, value: &Value) {
         self.put_shared(value);
     }

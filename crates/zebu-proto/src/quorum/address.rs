@@ -112,8 +112,8 @@ pub(super) fn split_host(text: &str) -> Option<(&str, &str)> {
     (!host.is_empty() && host.chars().all(stands_for_itself)).then_some((host, rest))
 }
 
-/// Characters that are invalid in host names and would change the meaning of a serialized configuration: brackets,
-/// separators and the escape character. Java ZooKeeper accepts them and then fails to resolve the host.
+/// Characters that are rejected in host names because they have a special meaning in the configuration syntax:
+/// brackets, separators and the backslash. Java ZooKeeper accepts them, but then fails to resolve the host.
 const FOREIGN: [char; 5] = ['[', ']', '|', ';', '\\'];
 
 /// Parses a port number, which may have a sign.

@@ -118,8 +118,10 @@ impl InitialMessage {
         Ok(Some((message, reader.offset() + bytes.len())))
     }
 
-    /// Appends the message. Receivers require at least one address, and at most [`INITIAL_ADDRESS_BYTES_MAX`] bytes of
-    /// addresses. [`ConnectionVersion::V1`] contains only the first address.
+    /// Encodes the message into `out`.
+    ///
+    /// The receiver rejects an address list that is empty or longer than [`INITIAL_ADDRESS_BYTES_MAX`] bytes. In the
+    /// [`ConnectionVersion::V1`] format, only the first address is written.
     pub fn encode(&self, out: &mut impl Write) {
         let addresses: Vec<_> = match self.version {
             ConnectionVersion::SidOnly => return out.long(self.sid.0),

@@ -13,8 +13,8 @@ pub struct LearnerInfo {
     pub sid: Sid,
     /// The protocol version that the learner uses. Versions below [`PROTOCOL_VERSION`] are not supported.
     pub protocol_version: i32,
-    /// The version of the learner's committed configuration; `None` for servers older than 3.5. The leader must refuse
-    /// a learner whose version is higher than its own.
+    /// The version of the learner's committed configuration; `None` for servers older than 3.5. The leader must reject
+    /// a learner whose configuration is newer than the leader's.
     pub config_version: Option<ConfigVersion>,
 }
 

@@ -52,9 +52,10 @@ pub enum LearnerMessage<B> {
         /// leader is proposing. In that case, this reply does not count as a new acknowledgement of the epoch.
         current_epoch: Option<Epoch>,
     },
-    /// ACK: all transactions up to `zxid` are durable on the learner. If `zxid` is the zxid that starts an epoch, the
-    /// message acknowledges NEWLEADER and the whole history sent before it. The learner sends that acknowledgement
-    /// again after UPTODATE.
+    /// ACK: all transactions up to `zxid` are durable on the learner.
+    ///
+    /// To acknowledge NEWLEADER and the history that preceded it, the learner sends an ACK with the first zxid of the
+    /// new epoch. It sends the same ACK again in reply to UPTODATE.
     Ack {
         /// The zxid of the acknowledged transaction. In a reply to NEWLEADER or UPTODATE, this is the first zxid of the
         /// new epoch instead.
@@ -244,8 +245,8 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
     }
 }
 
-/// Extracts the epoch from a packet's zxid. Refuses an epoch whose top bit is set, because Java ZooKeeper would sort it
-/// before all ordinary epochs, whereas zebu would sort it after them.
+/// Extracts the epoch from a packet's zxid. Rejects an epoch whose top bit is set, because servers would disagree on
+/// its order: Java ZooKeeper would treat it as negative, and zebu as very large.
 pub(super) fn epoch_of(packet: &QuorumPacket<'_>, field: &'static str) -> Result<Epoch, DecodeError> {
     if packet.zxid.0 < 0 {
         return Err(DecodeError {

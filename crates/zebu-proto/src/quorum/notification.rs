@@ -97,8 +97,8 @@ pub struct Notification {
     pub vote: Vote,
     /// The election round of the vote (Java: `electionEpoch`). Each server process numbers its rounds from 1.
     pub round: i64,
-    /// Version of the message format, or 0 for the two oldest formats. Servers that use version 0 do not update the
-    /// epoch in their votes after an election.
+    /// Version of the message format. The old 28-byte and 40-byte formats both count as version 0. Unlike newer
+    /// servers, those that send version 0 do not update their vote's epoch after an election.
     pub version: i32,
 }
 
@@ -151,8 +151,8 @@ impl<'a> ElectionMessage<&'a [u8]> {
         let leader = Sid(reader.long("leader")?);
         let zxid = Zxid(reader.long("zxid")?);
         let round = reader.long("electionEpoch")?;
-        // The oldest format has no epoch field, so default to the epoch in the zxid. The shift is signed because
-        // non-voting servers send `i64::MIN` as the zxid, and their epoch must remain negative.
+        // The oldest format has no epoch field, so by default take the epoch from the zxid. Use a signed shift, so that
+        // the placeholder zxid sent by non-voting servers (`i64::MIN`) yields a negative epoch.
         let mut peer_epoch = zxid.0 >> 32;
         let mut version = 0;
         let (mut config, mut change) = (None, None);

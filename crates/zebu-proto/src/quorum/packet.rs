@@ -7,7 +7,9 @@ use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Id, Zxid};
 
 /// Maximum total length of the client identities (`authinfo`) in a packet, in bytes. Java ZooKeeper has no such limit.
-/// Clients can accumulate identities over many requests, so the limit is far above what a single request can add.
+///
+/// The limit is far above the maximum request size, because a client can accumulate identities by authenticating
+/// repeatedly.
 pub const AUTHINFO_BYTES_MAX: usize = 16 << 20;
 
 /// Length of the type and zxid fields, in bytes.
@@ -138,8 +140,8 @@ impl<'a> QuorumPacket<'a> {
         Self::decode_next(bytes, data_bytes_max, &mut None)
     }
 
-    /// Like [`QuorumPacket::decode`], but consecutive requests with equal identities share one copy of them. `last_ids`
-    /// remembers that copy from one call to the next.
+    /// Like [`QuorumPacket::decode`], but caches the packet's client identities in `last_ids`. If the next packet has
+    /// the same identities, the cached list is reused to save an allocation.
     ///
     /// # Errors
     /// See [`QuorumPacket::decode`].

@@ -327,11 +327,11 @@ fn decode_multi(reader: &mut Reader<'_>) -> Result<Vec<Txn>, DecodeError> {
 
 /// Reads the optional list of paths in a closeSession transaction.
 ///
-/// The list is followed by an optional 12-byte digest, so if exactly 12 bytes remain, they could be either one. They
-/// are read as a digest if they start with the digest version, which is 2.
+/// The 12-byte digest that follows the list is also optional, so the last 12 bytes of a record could be either a list
+/// or a digest. They are read as a digest if they start with 2, the digest version.
 ///
-/// A list of two paths also starts with 2, but it fits in 12 bytes only if both paths are empty. To rule out that case,
-/// a list containing an empty path is refused. No ephemeral node can have such a path.
+/// The only 12-byte list that also starts with 2 is a list of two empty paths. To remove this ambiguity, empty paths
+/// are rejected. No ephemeral node can have an empty path anyway.
 fn decode_closed_paths(reader: &mut Reader<'_>) -> Result<Option<Vec<String>>, DecodeError> {
     let rest = reader.rest();
     let digest_only = rest.len() == TxnDigest::BYTES && rest.first_chunk() == Some(&TxnDigest::VERSION.to_be_bytes());
@@ -454,8 +454,8 @@ mod tests {
         assert!(TxnRecord::decode(&bytes).is_err());
     }
 
-    /// Empty paths would make a closeSession record ambiguous. A list of two empty paths has the same bytes as a
-    /// digest, and both the list and the digest are optional. Found by fuzzing.
+    /// Decoding must reject empty paths in a closeSession record. The path list and the digest after it are both
+    /// optional, and a list of two empty paths is indistinguishable from a digest. Fuzzing found this ambiguity.
     #[test]
     fn an_empty_path_in_a_close_session_is_refused() {
         let closed = Txn::CloseSession {

@@ -231,9 +231,9 @@ fn every_configuration_survives_a_round_trip() {
             assert_eq!(QuorumConfig::parse(text).unwrap().to_string(), text);
             texts.insert(text.to_owned());
         }
-        // The recording covers two ensembles, one with plain majority quorums and one with hierarchical quorums. Each
-        // has one configuration before its first election and one after. The first ensemble is also reconfigured, which
-        // makes five configurations in total.
+        // Expect five distinct configurations. The recording covers two ensembles (majority and hierarchical), and each
+        // has a different configuration before and after its first election. The fifth comes from reconfiguring the
+        // majority ensemble.
         assert_eq!(texts.len(), 5);
         let config = |start| {
             let text = texts.iter().find(|text| text.ends_with(start)).unwrap();
@@ -286,7 +286,7 @@ fn votes_contain_state_and_candidate() {
                 .map(|message| message.notification)
                 .collect()
         };
-        // Server 3 votes for itself, with an empty log.
+        // Server 3 first votes for itself. Its log is empty, so the vote has zxid 0.
         let first = sent("start/voters", 3, 2)[0];
         let vote = Vote {
             leader: Sid(3),

@@ -121,14 +121,14 @@ pub(crate) fn each_release_between(check: impl Fn(&[Between])) {
 pub(crate) struct Config {
     pub(crate) name: &'static str,
     pub(crate) text: String,
-    /// The configuration as the server writes it after reading `text`, or `None` if the server refuses it.
+    /// The result of parsing `text` and formatting it again in Java ZooKeeper, or `None` if Java rejected it.
     pub(crate) written: Option<String>,
     /// Every set of voters that forms a quorum, each as a bit mask. Only recorded for configurations with at most six
     /// voters.
     pub(crate) quorums: Vec<u32>,
 }
 
-/// For each release, runs a check on the recorded configurations and on Java ZooKeeper's interpretation of them.
+/// Calls `check` once per Java ZooKeeper release, with the configuration test cases recorded from that release.
 pub(crate) fn each_release_of_configs(check: impl Fn(&[Config])) {
     for text in texts!("config") {
         let lines: Vec<_> = lines(text).collect();

@@ -1,5 +1,5 @@
-//! Encodes requests. Servers never encode most request types, but the tests do: if a decoded request encodes back to
-//! the original bytes, decoding lost nothing.
+//! Encodes requests for round-trip tests, which check that decoding loses nothing. This code lives in the tests because
+//! a server never needs to encode most request types.
 
 use std::borrow::Cow;
 

@@ -21,8 +21,8 @@ fn check(run: &Run, name: &str, session: i64, cxid: i32, zxid: i64, txn: Txn) {
         time: WallMillis(run.time(zxid)),
         op: txn.op(),
     };
-    // Copy the expected digest from the end of the recorded bytes, because its value depends on when the recording was
-    // made. Error transactions have no digest.
+    // The digest depends on when the recording was made, so it cannot be hard-coded. Copy it from the end of the
+    // recorded bytes instead. Error transactions have no digest.
     let digest = (!matches!(txn, Txn::Error { .. })).then(|| TxnDigest {
         version: TxnDigest::VERSION,
         tree: u64::from_be_bytes(*bytes.last_chunk().unwrap()),
@@ -244,15 +244,15 @@ fn transactions_of_ensembles_and_of_the_server_itself() {
         let paths = Some(vec!["/app/e".into()]);
         check(run, "server/expired", 1, 0, 0x1_0000_000b, Txn::CloseSession { paths });
         let txn = Txn::DeleteContainer { path: "/app/c".into() };
-        // No client is involved in deleting a container, so this transaction has session id 0. `check` takes the
-        // session as an offset from the first session's id, so pass the offset that results in 0.
+        // A container deletion has session id 0, because no client requested it. `check` adds its session argument to
+        // the first session's id, so pass the negative of that id to get 0.
         let no_session = -run.session(0).0;
         check(run, "server/container", no_session, 0, 0x1_0000_000f, txn);
     });
 }
 
-/// The data version in the configuration node's stat never changes. The configuration's own version is part of the
-/// node's data.
+/// A reconfig transaction does not increment the data version of `/zookeeper/config`. The configuration has its own
+/// version, which is stored in the configuration text.
 #[test]
 fn reconfigs() {
     each_release(Setup::Ensemble, |run| {
@@ -271,8 +271,8 @@ fn reconfigs() {
     });
 }
 
-/// No supported release writes this record. The expected bytes follow from its definition: `CreateTxnV0` is `CreateTxn`
-/// without the last field.
+/// Tests decoding of the old `CreateTxnV0` record. No supported release writes this record, so the test builds one by
+/// removing the last field from a recorded `CreateTxn`.
 #[test]
 fn a_create_of_releases_before_3_4() {
     each_release(Setup::Standalone, |run| {

@@ -154,9 +154,8 @@ impl JaasFile {
         let mut tokens = Tokens::new(&text);
         let sections =
             sections(path, &mut tokens, properties).map_err(|(line, problem)| match tokens.open_quote() {
-                // An unclosed quotation mark makes the parser treat the text after it as part of a value, so parsing
-                // may only fail on a later line. In that case, name the unclosed quotation mark and its line as the
-                // problem.
+                // If there was an unclosed quotation mark on or before this line, report that as the problem. It makes
+                // the parser read the following text as part of a value, which can cause a misleading error further on.
                 Some(quote) if quote <= line => error(Some(line), Problem::OpenQuote(quote)),
                 _ => error(Some(line), problem),
             })?;

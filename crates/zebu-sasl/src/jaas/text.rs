@@ -1,7 +1,9 @@
 //! Character encoding detection for JAAS files.
 
-/// Decodes UTF-8 and UTF-16, with or without a byte-order mark. A JAAS file begins with an ASCII character, so the
-/// position of the first zero byte shows the byte order of UTF-16.
+/// Decodes UTF-8 or UTF-16 text, with or without a byte-order mark.
+///
+/// Without a mark, the first two bytes reveal the encoding. A JAAS file begins with an ASCII character, so in UTF-16
+/// one of those bytes is zero, and its position gives the byte order.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => utf8(text),

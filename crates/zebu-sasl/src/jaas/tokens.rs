@@ -161,7 +161,7 @@ impl<'a> Tokens<'a> {
         self.take_while(|char| char <= ' ');
     }
 
-    /// Skips comments: `// …`, `/* … */`, and also `/ …`, because the JDK treats a single slash like two.
+    /// Skips a `// …` or `/* … */` comment. As in the JDK, a single slash also starts a line comment.
     fn skip_comment(&mut self) -> Found<()> {
         if !self.rest.as_str().starts_with("/*") {
             self.take_while(|char| !is_line_end(char));

@@ -20,7 +20,8 @@ use crate::Step;
 /// layer" option, followed by the maximum message size. A Java server sends the same bytes.
 const OFFER: [u8; 4] = [1, 1, 0, 0];
 
-/// The "no security layer" bit in the first byte of both the server's offer and the client's choice.
+/// The bit that means "no security layer". It is set in the first byte of the server's list of supported layers, and in
+/// the first byte of the client's reply.
 pub(super) const NO_LAYER: u8 = 1;
 
 /// Checksum type for the GSS-API flags in an authenticator (RFC 4121, section 4.1.1).
@@ -184,11 +185,13 @@ const fn low_bits(number: i64) -> u32 {
     number as u32
 }
 
-/// Recently accepted authenticators, kept to detect and refuse replays.
+/// Recently accepted authenticators, kept to detect replay attacks.
 ///
-/// A client's clock may be ahead by `clock_skew`, so an authenticator can remain valid for twice that long after it
-/// arrives. The cache therefore rotates two sets at that interval: new authenticators go into the current set, which is
-/// then kept for one more interval as the previous set. Only clients with valid tickets can make the sets grow.
+/// An authenticator is valid until `clock_skew` after its timestamp, and that timestamp may be up to `clock_skew` in
+/// the future. It must therefore be remembered for `2 * clock_skew`. New authenticators go into `current`, and each
+/// time that period elapses, `current` replaces `previous`.
+///
+/// The sets have no size limit, but only clients with valid tickets can add to them.
 #[derive(Debug, Default)]
 struct Replays {
     since: Option<SystemTime>,
@@ -197,9 +200,10 @@ struct Replays {
 }
 
 impl Replays {
-    /// Records an encrypted authenticator and returns whether it has not been seen before. An authenticator is
-    /// identified by its last 12 bytes. These are always part of its checksum, because every checksum is at least that
-    /// long.
+    /// Adds an encrypted authenticator to the replay cache. Returns `true` if it is new, and `false` if it is a replay.
+    ///
+    /// Only the last 12 bytes are stored. They are enough to identify the authenticator, because it ends with a
+    /// checksum of at least that length.
     fn remember(&mut self, authenticator: &[u8], now: SystemTime, clock_skew: Duration) -> bool {
         let Some(tag) = authenticator.last_chunk() else {
             return false;
@@ -223,8 +227,8 @@ struct Client {
     principal: Principal,
     /// The key that signs the messages on this connection.
     key: Key,
-    /// Sequence number for the server's messages. It starts at the client's sequence number. The protocol requires this
-    /// starting value without mutual authentication, and allows it with mutual authentication.
+    /// Sequence number for the server's messages, initialized from the client's sequence number. The protocol always
+    /// allows this choice, and requires it unless mutual authentication is used.
     sequence: u32,
     /// The server's proof of identity, if the client requires one.
     reply: Option<Vec<u8>>,

@@ -74,9 +74,11 @@ impl Krb5Conf {
         Ok(config)
     }
 
-    /// Reads `path` (Java's `java.security.krb5.conf`). If `path` is `None`, reads the first file listed in the
-    /// `KRB5_CONFIG` environment variable, or else `/etc/krb5.conf`. The default file need not exist, because a service
-    /// needs no settings if its principal includes the realm.
+    /// Reads the Kerberos configuration from `path` (Java's `java.security.krb5.conf`).
+    ///
+    /// If `path` is `None`, falls back to the first file in the `KRB5_CONFIG` environment variable, and then to
+    /// `/etc/krb5.conf`. A missing `/etc/krb5.conf` is not an error, because a service whose principal includes the
+    /// realm needs no configuration.
     ///
     /// # Errors
     /// If the configuration file cannot be read or contains an invalid line.
@@ -197,8 +199,8 @@ impl Krb5Conf {
                 place = vec![section.trim().to_ascii_lowercase()];
                 continue;
             }
-            // An asterisk after a brace or a name marks the value as final, so that later files cannot change it. This
-            // parser ignores the asterisk.
+            // Ignore an asterisk after a closing brace or a name. In MIT Kerberos, it means that later files cannot
+            // override the value.
             if line.trim_end_matches('*') == "}" {
                 if place.len() < 2 {
                     return Err(invalid(number, "a } without {"));

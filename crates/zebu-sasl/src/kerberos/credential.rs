@@ -213,8 +213,8 @@ impl Credential {
         client: &Principal,
         server: &Principal,
     ) -> Result<Self, KerberosError> {
-        // The reply should be tagged as either an AS (login) or a TGS (service ticket) reply, depending on the request.
-        // Accept both tags, because some KDCs send the wrong one.
+        // AS (login) and TGS (service ticket) replies have different tags, but some KDCs send the wrong one, so accept
+        // either.
         let part: KdcRepPart =
             message::decode(kind::AS_REP_PART, part).or_else(|_| message::decode(kind::TGS_REP_PART, part))?;
         let granted = part.server.in_realm(part.server_realm);
@@ -269,9 +269,11 @@ impl Request<'_> {
     }
 }
 
-/// Builds the pre-authentication data, which proves to the KDC that the client knows its own key. The data is the
-/// current time, encrypted with that key. Prefers keys of the encryption types that the KDC listed in `error`, and
-/// picks the newest one.
+/// Builds the pre-authentication data: the current time, encrypted with the client's key. This proves to the KDC that
+/// the client knows the key.
+///
+/// If the client has several keys, this uses the newest one, preferring the encryption types that the KDC listed in
+/// `error`.
 fn timestamp(error: &KrbError, own: &[&Entry]) -> Result<PreAuthentication, KerberosError> {
     let methods = error
         .data

@@ -9,7 +9,7 @@ use super::key::encryption_name;
 use super::keytab::Entry;
 use super::principal::Principal;
 
-/// A Kerberos failure: an invalid file or message, or a refusal by the KDC, the service or the client.
+/// A Kerberos error: a file or message is invalid, or the KDC, service or client rejected the authentication.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KerberosError {
     /// A file cannot be read.

@@ -21,8 +21,8 @@ use super::ticket_cache;
 use super::token::{self, Content, Side};
 use crate::ClientStep;
 
-/// A ticket that expires within this time is replaced before a new authentication exchange starts. Otherwise, the
-/// ticket could expire during the exchange.
+/// Minimum remaining lifetime that a ticket needs at the start of an authentication exchange. A ticket with less time
+/// left is replaced first, so that it cannot expire during the exchange.
 const MIN_LIFE: Duration = Duration::from_secs(30);
 
 /// Minimum time between ticket renewal attempts.
@@ -31,9 +31,10 @@ const RETRY: Duration = Duration::from_secs(10);
 /// Maximum time the renewal thread sleeps before rechecking the system clock, which may have been changed.
 const MAX_SLEEP: Duration = Duration::from_secs(600);
 
-/// GSS-API flags: detect replayed and out-of-order messages, allow signing. Like Java's client, zebu does not request
-/// mutual authentication. The server still proves its identity: it signs its first message with a key that only the
-/// service named in the ticket can obtain.
+/// The GSS-API flags that the client requests: replay detection, out-of-order detection and message signing.
+///
+/// Like the Java client, zebu does not request mutual authentication. The server proves its identity anyway, by signing
+/// its first message with a key that only the genuine service can obtain.
 const FLAGS: u32 = 4 | 8 | 32;
 
 /// The source of a client's identity.

@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn error_names_every_kdc_that_was_tried() {
-        // Nothing listens on this port, because the listener is closed before the request is sent.
+        // Get an unused port by binding a listener and closing it immediately.
         let address = std::net::TcpListener::bind("127.0.0.1:0")
             .unwrap()
             .local_addr()

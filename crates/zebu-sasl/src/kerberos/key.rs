@@ -1,8 +1,9 @@
-//! Keys and the encryption types that zebu accepts: AES with SHA-1 (RFC 3962) and AES with SHA-2 (RFC 8009).
+//! Kerberos keys and the supported encryption types: AES with SHA-1 (RFC 3962) and AES with SHA-2 (RFC 8009).
 //!
-//! External libraries provide AES with ciphertext stealing, HMAC and the hash functions. This module derives a key for
-//! each purpose, and lays out the confounder, ciphertext and checksum as the RFCs require. The older types (DES, RC4)
-//! are broken, and Java 17 and MIT's library refuse them by default.
+//! External libraries provide the primitives: AES with ciphertext stealing, HMAC and the hash functions. This module
+//! implements key derivation and the layout of encrypted messages (confounder, ciphertext and checksum).
+//!
+//! DES and RC4 are not supported because they are insecure. Java 17 and MIT Kerberos also reject them by default.
 
 use std::fmt;
 
@@ -182,7 +183,8 @@ impl Key {
     /// usage number.
     pub(crate) fn decrypt(&self, usage: u32, encrypted: &[u8]) -> Option<Vec<u8>> {
         let (data, tag) = encrypted.split_at_checked(encrypted.len().checked_sub(self.kind.checksum_bytes())?)?;
-        // Plaintexts are never empty, so the ciphertext must be longer than the confounder (the random first block).
+        // A valid ciphertext is longer than one block: it holds a random block (the confounder) followed by a non-empty
+        // message.
         if data.len() <= BLOCK_BYTES {
             return None;
         }

@@ -1,6 +1,6 @@
 //! Kerberos messages (RFC 4120, section 5), limited to the parts that zebu reads or writes.
 //!
-//! Tickets are passed on unchanged, because only the service named in a ticket can decrypt the ticket's inner part.
+//! A client treats tickets as opaque bytes, because only the service that a ticket was issued for can decrypt it.
 
 use std::time::{Duration, SystemTime};
 

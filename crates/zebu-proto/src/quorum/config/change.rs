@@ -18,8 +18,8 @@ pub enum ChangeError {
     /// The request is invalid: the client receives `BadArguments`.
     #[error("{0}")]
     Wrong(String),
-    /// The request is invalid in a way that Java ZooKeeper does not anticipate, such as a non-numeric server id. The
-    /// client receives `MarshallingError` instead of `BadArguments`.
+    /// The request is invalid in a way that Java ZooKeeper does not check for, such as a non-numeric server id. As in
+    /// Java, the client receives `MarshallingError` instead of `BadArguments`.
     #[error("{0}")]
     Unexpected(String),
 }

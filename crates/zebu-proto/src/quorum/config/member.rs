@@ -18,8 +18,9 @@ pub struct Member {
     pub role: Role,
     /// The client address, which follows the first `;` in the `server.N` line.
     pub client: Option<HostPort>,
-    /// The TLS client address, which follows the second `;` in the `server.N` line. Java ZooKeeper 3.10 and later write
-    /// this address. Earlier releases refuse a configuration that contains it, so zebu reads it but never writes it.
+    /// The TLS client address, which follows the second `;` in the `server.N` line. Java ZooKeeper writes this address
+    /// from release 3.10 on. Zebu reads it but never writes it, because older Java releases would reject the
+    /// configuration.
     pub secure_client: Option<HostPort>,
 }
 

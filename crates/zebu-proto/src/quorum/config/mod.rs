@@ -109,9 +109,11 @@ impl QuorumConfig {
         self.contains_quorum_where(|sid| servers.contains(&sid))
     }
 
-    /// Whether the voters for which `has` is true form a quorum. Without groups, a quorum is more than half of the
-    /// voters. With groups, it is more than half of the weight in more than half of the groups. Groups with a total
-    /// weight of 0 do not count.
+    /// Returns whether the voters that satisfy the `has` predicate form a quorum.
+    ///
+    /// Without groups, a quorum is a majority of the voters. With groups, a quorum must win a majority of the groups,
+    /// and it wins a group by holding more than half of that group's weight. Groups with a total weight of 0 are
+    /// ignored.
     ///
     /// Source: `QuorumMaj.containsQuorum`, `QuorumHierarchical.containsQuorum`.
     #[must_use]
@@ -121,8 +123,8 @@ impl QuorumConfig {
             let have = self.participants().filter(|(sid, _)| has(*sid)).count();
             return have > voters / 2;
         }
-        // For each group, sum the weights of all its servers, and of those for which `has` is true. Use 128 bits so
-        // that the sums of 64-bit weights cannot overflow.
+        // For each group, compute its total weight and the weight of the voters that satisfy the `has` predicate. Use
+        // 128 bits so that the sums of 64-bit weights cannot overflow.
         let mut groups: BTreeMap<i64, (u128, u128)> = BTreeMap::new();
         for (sid, group) in &self.groups {
             let weight = u128::from(self.weight(*sid));

@@ -110,9 +110,11 @@ impl fmt::Display for QuorumConfig {
     }
 }
 
-/// Sorts entries in the iteration order of a `java.util.HashMap` with numeric keys, i.e. by bucket. The low bits of the
-/// hash select the bucket. Within a bucket, Java keeps insertion order, which is unknown here, so entries are sorted by
-/// key instead. Server ids below 16 never share a bucket.
+/// Sorts entries into the order in which a `java.util.HashMap` with numeric keys would iterate over them.
+///
+/// Java iterates bucket by bucket, and the low bits of a key's hash select its bucket. Within a bucket, Java uses
+/// insertion order. That order is unknown here, so this function sorts by key instead. The difference does not affect
+/// server ids below 16, which never share a bucket.
 fn in_order_of_java<T>(entries: impl Iterator<Item = (i64, T)>) -> Vec<(i64, T)> {
     let mut entries: Vec<_> = entries.collect();
     // A Java hash map starts with 16 buckets, and doubles in size when it is more than three quarters full.

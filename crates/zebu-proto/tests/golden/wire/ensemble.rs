@@ -72,8 +72,8 @@ fn reconfigs(s: &mut Script<'_>) {
     let three = config(s.run, 0x1_0000_0008);
     assert!(three.ends_with("\nversion=100000008"), "{three}");
     let (member, _) = three.split_once('\n').unwrap();
-    // Build the expected request from the joining server's `server.N` line in the resulting configuration. The recorded
-    // client sent exactly that line, including the role.
+    // The recorded client sent the joining server's complete `server.N` line, including the role. The same line appears
+    // in the new configuration, so the expected request can be built from it.
     s.request("reconfig/join", 7, &incremental(Some(member), None, -1));
     let data = Body::Data(Some(three.as_bytes()), config_stat(s.run, 0x1_0000_0008, 194));
     s.reply("reconfig/join", 7, 0x1_0000_0008, &data);

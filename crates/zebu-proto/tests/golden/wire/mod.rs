@@ -212,9 +212,9 @@ impl<'a> Script<'a> {
         self.missed_event(name, zxid, event, path);
     }
 
-    /// Checks the type, path and zxid of a watch event that the client missed while it was disconnected. Unlike
-    /// `event`, this expects the same `zxid` from every Java ZooKeeper release, because all of them send missed events
-    /// with zxid -1.
+    /// Checks the type, path and zxid of a watch event that the client missed while it was disconnected. Every Java
+    /// ZooKeeper release sends such events with zxid -1, so, unlike the `event` method, this needs no special case for
+    /// release 3.8.
     #[track_caller]
     fn missed_event(&mut self, name: &str, zxid: i64, event: EventType, path: &str) {
         let payload = self.take(name, |frame| frame.direction == Direction::Reply && is_event(frame));

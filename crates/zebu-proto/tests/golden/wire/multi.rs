@@ -100,7 +100,7 @@ fn multi_frames() {
                 set_data_element("/raw", None, 0),
             ]),
         );
-        // Release 3.8 treats a create2 in a multi like a create, so its reply contains no metadata.
+        // Inside a multi, release 3.8 treats a create2 as a plain create, so the result contains no `Stat`.
         let raw = if s.is_380() {
             (OpCode::Create, Body::Path(Some("/raw")))
         } else {

@@ -100,7 +100,8 @@ fn as_bob(s: &mut Script<'_>) {
     s.reply("close/session", 7, 4, &Body::Nothing);
 }
 
-/// An error reply includes a null token, because the Java client reads the token before it checks the error code.
+/// Checks a SASL exchange with a wrong password. The error reply must still contain a (null) token, because the Java
+/// client reads the token before it checks the error code.
 fn wrong_password(s: &mut Script<'_>) {
     s.connect("sasl/wrong-password", &new_session(5_000), 5_000, s.run.session(1));
     let response = challenge_and_response(s, "sasl/wrong-password");
