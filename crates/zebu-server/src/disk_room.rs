@@ -1,8 +1,8 @@
-//! Keeps a reserve of free disk space. When free space drops below the reserve, the server refuses client writes but
+//! Keeps a reserve of free disk space. When free space drops below the reserve, the server rejects client writes but
 //! still serves reads. This gives the operator time to free up space before a full disk stops the server.
 //!
-//! A separate thread (`room_thread`) measures the free space, because the file system may be slow to answer. All other
-//! threads only read the last result.
+//! A separate thread (`room_thread`) measures the free space, because querying the file system can be slow. All other
+//! threads just read the latest result.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,12 +14,13 @@ use crate::config::Config;
 /// Placeholder for a directory's free space until the first successful measurement.
 const NOT_MEASURED: u64 = u64::MAX;
 
-/// Upper bound on the disk space that the server keeps free by default, in bytes. A larger reserve is unnecessary,
-/// because even a fast disk needs a few seconds to write this much.
+/// Upper bound on the disk space that the server keeps free by default, in bytes. Even a fast disk takes a few seconds
+/// to write this much, which gives the server enough time to notice that space is low.
 const RESERVE_BYTES_MAX: u64 = 1 << 30;
 /// Interval between measurements while there is plenty of free space.
 const RELAXED: Duration = Duration::from_secs(1);
-/// Interval between measurements while free space is below four times the reserve.
+/// Interval between measurements when the disk is getting full: free space is less than four times the amount that must
+/// be kept free.
 const ALERT: Duration = Duration::from_millis(100);
 
 /// Free and total space of a file system, in bytes.
@@ -146,9 +147,9 @@ impl DiskRoom {
         pause
     }
 
-    /// Decides whether the disk is nearly full, and logs any change. Once free space has dropped below the reserve, it
-    /// must recover to 125% of the reserve to count as sufficient again. Otherwise, a single small file could flip the
-    /// result.
+    /// Decides whether the disk is nearly full, and logs any change. The disk enters that state when free space drops
+    /// below the reserve, and leaves it only at 125% of the reserve. The gap keeps the state from flapping whenever a
+    /// small file is created or deleted.
     fn judge(&self) {
         let was_low = self.is_low();
         let lacks_room = |place: &&Place| {
@@ -301,9 +302,9 @@ mod tests {
         let set_low = |is_low| {
             server.shared.disk_room.is_low.store(is_low, Ordering::Relaxed);
             let (done, is_done) = sync_channel(1);
-            // Wait until the node thread has seen the new value of `is_low`. The thread checks it only at the end of
-            // each batch of events, so send two events, one after the other. By the time the second is handled, the
-            // first batch has ended.
+            // Wait until the node thread has seen the new value of `is_low`, which it checks after each batch of
+            // events. This takes two round trips to the thread: the second reply proves that the batch containing the
+            // first event has ended.
             for _ in 0..2 {
                 let done = done.clone();
                 server

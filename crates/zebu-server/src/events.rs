@@ -18,8 +18,8 @@ use crate::links::events::PeerEvent;
 const CLIENT_WORK_MAX: usize = 2048;
 /// Maximum capacity retained by an empty queue, in events.
 const KEPT_EVENTS_MAX: usize = 4096;
-/// Number of bytes that count as one request toward `CLIENT_WORK_MAX`, since large requests take longer to handle. For
-/// example, a 640-byte request counts as ten requests.
+/// Large requests take longer to handle, so they count toward `CLIENT_WORK_MAX` by size, at this many bytes per
+/// request. For example, a 640-byte request counts as ten requests.
 const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
@@ -34,8 +34,8 @@ pub(crate) type Inspection = Box<dyn FnOnce(&ServerNode) + Send>;
 /// One step of restoring the tree from a snapshot.
 pub(crate) struct RestoreRequest {
     pub(crate) step: RestoreStep,
-    /// Signals that this restore step has been applied to the tree. If the step fails, the channel is closed without a
-    /// message. The channel is also closed if the server changes role and cannot be sure that the step took effect.
+    /// Receives a message once the step has been applied to the tree. The channel is closed without a message if the
+    /// step fails, or if its outcome is unknown because the server has changed role.
     pub(crate) done: SyncSender<()>,
 }
 
@@ -71,8 +71,8 @@ impl NodeEvent {
     }
 }
 
-/// Lets another thread handle an event while the node thread is asleep, instead of waking it. This saves context
-/// switches: a single write in an ensemble involves a dozen, and they account for much of the write's latency.
+/// Lets another thread handle an event itself instead of waking the sleeping node thread. The aim is to avoid context
+/// switches. A single write in an ensemble involves a dozen of them, and they account for much of its latency.
 pub(crate) trait Shortcut: Send + Sync {
     /// Handles the event as the node thread would. If the event cannot be handled on the calling thread, returns it so
     /// that it can be queued.
@@ -115,7 +115,7 @@ impl NodeQueue {
         }
     }
 
-    /// Adds an event, and wakes the reader if it is sleeping.
+    /// Adds an event, and wakes the node thread if it is sleeping.
     pub(crate) fn push(&self, event: NodeEvent) {
         let mut waiting = self.waiting.lock();
         let sleeper = waiting.sleeper.take();
@@ -154,8 +154,8 @@ impl NodeQueue {
         self.push(NodeEvent::Inspect(Box::new(|_| {})));
     }
 
-    /// Returns whether the thread that consumes this queue is asleep in [`NodeQueue::take`]. If so, it has handled
-    /// every event that it has dequeued.
+    /// Returns whether the node thread is asleep in [`NodeQueue::take`]. While it sleeps, all dequeued events have been
+    /// handled.
     pub(crate) fn is_reader_asleep(&self) -> bool {
         self.waiting.lock().sleeper.is_some()
     }
@@ -170,7 +170,7 @@ impl NodeQueue {
         !self.waiting.lock().clients.is_empty()
     }
 
-    /// Returns the number of waiting events, or `None` if the queue stays locked for longer than `patience`.
+    /// Returns the number of waiting events, or `None` if the queue cannot be locked within the given time.
     pub(crate) fn waiting(&self, patience: Duration) -> Option<usize> {
         let waiting = self.waiting.try_lock_for(patience)?;
         Some(waiting.clients.len() + waiting.others.len())

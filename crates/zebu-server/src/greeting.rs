@@ -36,8 +36,8 @@ const TURN: Duration = Duration::from_secs(1);
 type Greeted = (TlsStream<TcpStream>, Option<PeerCertificate>);
 /// A failed TLS handshake: the error message and the socket.
 type Failed = (String, TcpStream);
-/// The result of setting up a new connection. `Ok` holds the socket, plus its TLS state if it uses TLS. `Err` holds the
-/// socket only if it has to stay open to deliver a TLS alert to the client.
+/// The result of setting up a new connection. On success, this is the socket and its TLS state, if any. On failure, the
+/// socket is returned only if it must stay open until the client has received a TLS alert.
 type Ready = Result<(TcpStream, Option<Box<Secured>>), Option<TcpStream>>;
 
 /// The threads that detect TLS and perform handshakes.
@@ -133,8 +133,7 @@ impl Port {
         let mut first = [0; 5];
         match tokio::time::timeout(limit, socket.peek(&mut first)).await {
             Ok(Ok(0) | Err(_)) => None,
-            // If too few bytes have arrived to be sure, assume TLS: so far they match a TLS record header, and no
-            // plain-text client starts that way.
+            // Treat an incomplete TLS record header as TLS, because no plain-text request starts with those bytes.
             Ok(Ok(bytes)) => Some(looks_like_tls(&first[..bytes]).unwrap_or(true)),
             Err(_late) => {
                 tracing::debug!(%peer, "connection closed: the handshake timed out");
@@ -172,12 +171,14 @@ impl Port {
         Err(None)
     }
 
-    /// Performs the TLS handshake with a client. First waits for the client's first bytes, and for the number of
-    /// concurrent handshakes to drop below the limit. Returns `None` if the client times out.
+    /// Performs the TLS handshake with a client. Returns `None` if the client times out. The handshake starts once the
+    /// client has sent its first bytes and the limit on concurrent handshakes allows it.
     ///
-    /// A client that does not use TLS gets no TLS alert, because a ZooKeeper client would read the alert as the start
-    /// of a 350 MB packet. Some clients allocate that much memory; others keep waiting for the rest of the packet, even
-    /// after connecting to another server. Source: Netty's `SslHandler.decodeJdkCompatible`.
+    /// A plain-text client is rejected without a TLS alert, because it would misread the alert as the start of a 350 MB
+    /// ZooKeeper packet. Some clients would allocate that much memory. Others would keep waiting for the rest of the
+    /// packet, even after connecting to another server.
+    ///
+    /// Source: Netty's `SslHandler.decodeJdkCompatible`.
     async fn shake_hands(&self, socket: TcpStream) -> Option<Result<Greeted, Failed>> {
         let mut first = [0; 5];
         let peeked = tokio::time::timeout(HANDSHAKE_TIMEOUT, socket.peek(&mut first)).await;
@@ -304,8 +305,8 @@ mod tests {
         assert_eq!(answer(&[&[0, 0, 0, 45, 0, 0, 0, 0]]), nothing);
         assert_eq!(answer(&[b"ruok"]), nothing);
         assert_eq!(answer(&[&[0], &[0], &[0], &[45]]), nothing);
-        // A client that does speak TLS gets a TLS alert if its handshake is invalid. Here, it sends the unknown message
-        // type 99.
+        // A TLS client, by contrast, gets a TLS alert if its handshake is invalid. This handshake has an unknown
+        // message type (99).
         let (alert, _) = answer(&[&[0x16, 3], &[1, 0, 4, 99, 0, 0, 0]]);
         assert_eq!(alert.first(), Some(&0x15), "{alert:?}");
         server.stop();

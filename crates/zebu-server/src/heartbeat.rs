@@ -23,7 +23,7 @@ pub(crate) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Records that clients are being served as of `now`.
+    /// Records a heartbeat at time `now`, and how late it was.
     pub(crate) fn beat(&self, now: Millis) {
         let last = Millis(self.last.load(Ordering::Relaxed));
         let late_ms = now.since(last.plus(interval_ms()));
@@ -44,8 +44,9 @@ impl Heartbeat {
             >= late_ms
     }
 
-    /// Returns how much of the caller's wait of `waited_ms` the client-serving threads spent running rather than
-    /// stalled, in milliseconds. Call this only once per wait, because each call resets the recorded stall time.
+    /// Subtracts the time for which the connection threads were stalled from `waited_ms`, the duration of a wait that
+    /// has just ended. The result is how long clients were being served during that wait. Call this only once per wait,
+    /// because each call resets the recorded stall time.
     pub(crate) fn served_ms(&self, now: Millis, waited_ms: u64) -> u64 {
         let last = Millis(self.last.load(Ordering::Acquire));
         let missed_ms = self.missed_ms.swap(0, Ordering::Relaxed);

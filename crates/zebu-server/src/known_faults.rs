@@ -35,7 +35,8 @@ impl KnownFaults {
         true
     }
 
-    /// Logs why a client was refused: as a warning, or at level `debug` if the same reason was logged recently.
+    /// Logs why a client was rejected. The message is a warning, unless the same reason was logged recently, in which
+    /// case it is logged at `debug` level.
     pub(crate) fn refused(&self, peer: SocketAddr, cause: &str) {
         if self.remember(peer.ip(), cause.to_owned(), Instant::now()) {
             tracing::warn!(%peer, cause, "connection refused; repetitions are logged at level debug");

@@ -14,8 +14,8 @@ use crate::thread::guarded;
 /// Number of watches removed each time the watch table is locked. One batch takes about 100 microseconds.
 const WATCHES_PER_LOCK: usize = 256;
 
-/// How long to wait before returning freed memory to the operating system. mimalloc holds on to freed memory for a
-/// while, and this delay must be slightly longer than that.
+/// How long to wait before asking mimalloc to return freed memory to the operating system. mimalloc releases memory
+/// only after it has been free for a minimum time, and this delay must slightly exceed that minimum.
 const RETURN_DELAY: Duration = Duration::from_millis(1100);
 
 /// Removes the watches of closed connections in batches. After each batch, leaves the table unlocked for at least as
@@ -79,10 +79,9 @@ fn return_memory_later() {
 /// Makes the allocator release unused memory to the operating system now, on the calling thread. Recently freed memory
 /// is not released.
 ///
-/// Releasing memory takes up to 70 ms per gigabyte, so the node thread should not do it. But if one thread frees memory
-/// that another allocated, mimalloc leaves the release to whichever thread next empties one of its own allocator pages,
-/// and that is often the node thread. To trigger the release here instead, this function allocates a block that fills a
-/// whole page, then frees it.
+/// When memory is allocated on one thread and freed on another, mimalloc does not release it right away. The work falls
+/// to the next thread that empties an allocator page. That is often the node thread, which would stall for up to 70 ms
+/// per gigabyte. This function takes on the work instead, by allocating and freeing a block that fills a whole page.
 fn return_memory() {
     drop(black_box(Vec::<u8>::with_capacity(1 << 20)));
 }

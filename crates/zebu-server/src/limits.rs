@@ -15,8 +15,8 @@ const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 /// Hard limit on the total size of the requests in flight. When it is exceeded, the server stops reading from all
 /// connections.
 const IN_FLIGHT_BYTES_HARD_MAX: usize = 256 << 20;
-/// Memory overhead of a pending request on top of its frame: its connection queue entry, its transaction, and its log
-/// record. Frames can be as small as 8 bytes, so limiting frame bytes alone would not be enough.
+/// Memory overhead counted for each pending request, in bytes. It covers the request's queue entry, transaction and log
+/// record. A request frame can be as small as 8 bytes, so frame sizes alone would badly underestimate memory use.
 const REQUEST_BYTES: usize = 512;
 /// Maximum size of a connection's unsent replies. When it is exceeded, the server stops reading from the connection.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
@@ -24,25 +24,26 @@ const UNSENT_BYTES_MAX: usize = 1 << 20;
 /// [`UNSENT_BYTES_TOTAL_MAX`].
 const UNSENT_BYTES_MAX_UNDER_PRESSURE: usize = 16 << 10;
 const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
-/// Hard limit on the total size of unsent replies. While it is exceeded, replies larger than
-/// [`UNSENT_BYTES_MAX_UNDER_PRESSURE`] have to wait. In the meantime, the server closes connections whose clients read
-/// nothing.
+/// Hard limit on the total size of unsent replies. A reply that would exceed the limit has to wait, unless it is small
+/// (at most [`UNSENT_BYTES_MAX_UNDER_PRESSURE`]). Meanwhile, the server frees memory by disconnecting clients that have
+/// stopped reading.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// A reply's size is capped at this value when checking whether the reply fits within [`UNSENT_BYTES_TOTAL_HARD_MAX`].
-/// Without the cap, a huge reply would never fit, and so would never be sent.
+/// In the check against [`UNSENT_BYTES_TOTAL_HARD_MAX`], a single reply counts as at most this many bytes. Otherwise, a
+/// huge reply could never pass the check, and would never be sent.
 const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
-/// Connections with at most this many unsent bytes are left out of the server-wide total. Few connections ever have
-/// more.
+/// A connection's unsent bytes count toward the server-wide total only if they exceed this threshold, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
-/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. Stalled
-/// connections are closed only when memory is short, either for unsent replies or for large incoming requests.
+/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. The server
+/// closes stalled connections only when it runs short of memory for unsent replies or large incoming requests.
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
-/// The server closes a connection that has more than this many unsent bytes. Pausing the client's requests would not
-/// stop the growth, because watch events keep arriving. Closing also helps the client, which can reconnect faster than
-/// it could read such a backlog. Node data shared with the tree does not count toward this limit.
+/// The server closes a connection that has more than this many unsent bytes, not counting node data shared with the
+/// tree.
+///
+/// Pausing the client's requests would not be enough, because watch events would keep adding to the backlog. Besides,
+/// the client can reconnect faster than it could read that much data.
 const UNSENT_BYTES_HARD_MAX: usize = 64 << 20;
-/// Lower limit that replaces [`UNSENT_BYTES_HARD_MAX`] while the unsent replies of all connections together exceed
-/// [`UNSENT_BYTES_TOTAL_HARD_MAX`].
+/// A stricter version of [`UNSENT_BYTES_HARD_MAX`]. It applies while the unsent replies of all connections together
+/// exceed [`UNSENT_BYTES_TOTAL_HARD_MAX`].
 const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
 /// Maximum total size of the large request frames that are being received at the same time. Any further large frames
 /// are left unread in their sockets.
@@ -157,8 +158,8 @@ impl Limits {
         self.requests.load(Ordering::Relaxed) < self.requests_max && bytes < IN_FLIGHT_BYTES_MAX
     }
 
-    /// Returns how many more requests can be submitted before the server-wide limit on requests in flight is reached.
-    /// `gathered` is the number of requests about to be submitted; they are counted as already in flight.
+    /// Returns how many more requests fit under the server-wide limit on requests in flight. `gathered` is the number
+    /// of requests that the caller has batched but not yet submitted, which count toward the limit too.
     pub(crate) fn room(&self, gathered: usize) -> usize {
         match self.throttle_max {
             None => usize::MAX,
@@ -166,8 +167,8 @@ impl Limits {
         }
     }
 
-    /// If the requests in flight have reached a server-wide hard limit on their number or size, waits for some of them
-    /// to complete. Waits no longer than `stall`.
+    /// Waits for requests to complete if the server is at a hard limit on the number or size of requests in flight.
+    /// Times out after `request_throttle_stall_time`.
     pub(crate) async fn below_hard_bound(&self) {
         let _waiter = Waiter::new(&self.waiters);
         let notified = self.below.notified();
@@ -178,24 +179,23 @@ impl Limits {
         }
     }
 
-    /// Updates the server-wide total of unsent bytes for one connection. `unsent` is what the connection has queued
-    /// now, and `counted` is what the total currently includes for it. Returns the value to pass as `counted` next
-    /// time.
+    /// Updates one connection's contribution to the server-wide total of unsent bytes. `counted` is its previous
+    /// contribution, and `unsent` is the current size of its queue. Returns the new contribution.
     pub(crate) fn unsent(&self, counted: usize, unsent: usize) -> usize {
         let after = if unsent > UNSENT_BYTES_COUNTED_MIN { unsent } else { 0 };
         adjust(&self.unsent_bytes, counted, after);
         after
     }
 
-    /// Like [`Limits::unsent`], but for node data that replies share with the tree instead of copying. Shared data has
-    /// its own server-wide total, because the tree keeps that data in memory anyway.
+    /// Like [`Limits::unsent`], but for node data that replies reference instead of copying. This data is counted
+    /// separately, because it takes no extra memory while it is still in the tree.
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
         adjust(&self.shared_bytes, counted, unsent);
         unsent
     }
 
-    /// Returns whether unsent replies reference a large amount of node data in the tree. If those nodes were
-    /// overwritten, the replies would keep the old data in memory.
+    /// Returns whether unsent replies reference a large amount of node data in the tree. Such references can become
+    /// costly: if a node is overwritten, they keep its old data in memory.
     pub(crate) fn shares_much(&self) -> bool {
         self.shared_bytes.load(Ordering::Relaxed) > UNSENT_BYTES_TOTAL_MAX / 2
     }
@@ -221,8 +221,8 @@ impl Limits {
         self.unsent_excess() > 0
     }
 
-    /// Returns whether there is enough memory to queue a reply of `reply` bytes. This size excludes node data that the
-    /// reply references instead of copying, which needs almost no extra memory.
+    /// Returns whether there is enough memory to queue a reply of the given size in bytes. The size must exclude node
+    /// data that the reply only references, because a reference takes almost no memory.
     pub(crate) fn may_keep(&self, reply: usize) -> bool {
         reply <= UNSENT_BYTES_MAX_UNDER_PRESSURE
             || self.unsent_total() + reply.min(REPLY_BYTES_ROOM_MAX) <= UNSENT_BYTES_TOTAL_HARD_MAX
@@ -262,8 +262,8 @@ impl Limits {
     }
 }
 
-/// Memory budget for incoming large frames. A connection may read the first [`PARTIAL_BYTES_MIN`] bytes of a frame
-/// freely. To read more, it must reserve memory for the whole frame. Once it has the reservation, it can always finish
+/// Memory budget for incoming large frames. To read beyond the first [`PARTIAL_BYTES_MIN`] bytes of a frame, a
+/// connection must reserve memory for the whole frame. Reserving it all at once ensures that the connection can finish
 /// receiving the frame.
 pub(crate) struct FrameRoom {
     /// Each permit represents [`ROOM_UNIT`] bytes. Permits are granted first come, first served.
@@ -294,7 +294,8 @@ impl FrameRoom {
         }
     }
 
-    /// Returns how many permits a frame needs. A frame larger than the whole budget takes all permits.
+    /// Returns how many semaphore permits it takes to reserve memory for a frame. A frame larger than the whole memory
+    /// budget takes all the permits.
     fn units_of(&self, frame_bytes: usize) -> u32 {
         u32::try_from(frame_bytes.div_ceil(ROOM_UNIT)).map_or(self.units, |units| units.min(self.units))
     }
@@ -390,7 +391,7 @@ impl LargeRequests {
         bytes <= self.threshold || self.bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.bytes_max
     }
 
-    /// Creates the tracker for a new connection's share of the server-wide memory budget for large requests.
+    /// Creates a tracker that counts one connection's large requests toward the server-wide limit.
     pub(crate) fn share(&self) -> LargeShare {
         LargeShare {
             threshold: self.threshold,

@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use zebu_node::Listing;
 use zebu_proto::Millis;
 
-/// Maximum number of tree entries to scan for children before releasing the tree lock. One scan takes a few hundred
-/// microseconds. Each connection that is reading a long child list delays the other clients on the same thread by the
-/// duration of one scan.
+/// Maximum number of tree entries to scan for children before releasing the tree lock. Such a scan takes a few hundred
+/// microseconds, during which the other connections on the same thread must wait. The delays add up if several
+/// connections are reading long child lists.
 const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;

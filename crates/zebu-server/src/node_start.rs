@@ -60,8 +60,8 @@ impl StartingAlone {
         let ((report, prepared), (host, given)) = (channel(), channel::<ServerHost>());
         let of_thread = shared.clone();
         let thread = guarded(shared, "zebu-node", move || {
-            // Sync the directories last, when it is cheapest: syncing the initial snapshot has usually flushed the
-            // directory changes to disk already.
+            // Sync the directories after writing the initial snapshot. Syncing the snapshot file usually flushes the
+            // directory changes too, which makes the directory sync cheap.
             let result = prepare_disk(&of_thread, needs_snapshot).and_then(|()| dirs.sync());
             let is_prepared = result.is_ok();
             // Sending fails only if startup has already failed for another reason.

@@ -62,8 +62,8 @@ pub(crate) trait Driver: Send + 'static {
     /// Called when the server begins to shut down.
     fn begin_to_end(&mut self) -> Result<(), Stopped>;
 
-    /// Returns whether the server has finished all requests that it accepted before shutdown. If `is_late` is true, the
-    /// shutdown deadline has passed, and requests that depend on other servers are no longer waited for.
+    /// Returns whether the server has finished all requests that it accepted before shutdown. Once the shutdown
+    /// deadline has passed (`is_late`), requests that depend on other servers are ignored.
     fn is_finished(&self, is_late: bool) -> bool;
 
     /// Returns whether every transaction applied to the tree is already on disk, or will be once the log is flushed. If
@@ -160,17 +160,17 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
         let Some(mut seat) = self.try_lock() else {
             return Some(event);
         };
-        // Handle the event on the calling thread only if the node thread is asleep. If the node thread is awake, it may
-        // have dequeued earlier events without yet taking the lock, and this event would overtake them.
+        // Leave the event to the node thread if that thread is awake. It may have dequeued earlier events that it has
+        // not handled yet, and this event must not overtake them.
         //
-        // If a timer has expired, also leave the event to the node thread. Pending events must be read before the timer
-        // is acted on, and only the node thread does that.
+        // Also leave the event to the node thread if a timer has expired. Queued events must be handled before the
+        // timer, and only the node thread takes events from the queue.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
         if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
             return Some(event);
         }
         let _handling = activity::during(Activity::HandleEvents);
-        // Set `has_failed` first, so that it stays set if the step panics.
+        // Set `has_failed` in advance, so that it stays set if `handle_all` panics.
         seat.has_failed = true;
         seat.has_failed = handle_all(&shared, seat.driver(), &mut vec![event]).is_err();
         if seat.has_failed || next_step(seat.driver()) < until {
@@ -246,8 +246,8 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     Ok(())
 }
 
-/// Warns if this thread woke up late from idle because the process was paused. Such a pause makes other servers seem
-/// silent and disks seem slow, so the warning is logged before any messages about those symptoms.
+/// Warns if this thread woke up late, which indicates that the process was paused. A pause can also cause misleading
+/// warnings about unresponsive servers or slow disks, so this warning is logged first to explain them.
 fn warn_after_pause(late_ms: u64) {
     if late_ms >= PAUSE_MS {
         tracing::warn!(
@@ -257,8 +257,8 @@ fn warn_after_pause(late_ms: u64) {
     }
 }
 
-/// Logs two kinds of problem in the tree at startup. One is TTL nodes that will never expire, because the setting that
-/// enables them is off. The other is nodes whose ACL is missing.
+/// Logs problems found in the tree at startup: nodes whose ACL is missing, and TTL nodes that will never expire because
+/// TTL support is disabled.
 fn warn_of_odd_nodes(tree: &Tree) {
     let hidden = tree.hidden_ttl_nodes();
     if hidden > 0 {
@@ -360,9 +360,9 @@ impl Driver for Alone {
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Count the time that this thread spent waiting for the disk toward session timeouts. Otherwise, a slow
-            // disk would keep the sessions of dead clients alive forever. But do not count time during which the
-            // connection threads were also stalled, because even a live client could not reach the server then.
+            // Session timeouts keep running while this thread waits for the disk; otherwise, a slow disk would keep
+            // dead clients' sessions alive forever. However, leave out any time during which the connection threads
+            // were stalled too, because not even a live client could have reached the server then.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
@@ -401,8 +401,8 @@ pub(crate) struct ServerHost {
     pub(crate) replies: Replies,
     pub(crate) times: NodeTimes,
     pub(crate) restore_steps: RestoreSteps,
-    /// Whether the node thread leaves all log writes to the log thread. Set in an ensemble, where the other servers can
-    /// form a quorum on their own, so the node thread should not block on the local disk.
+    /// Whether the node thread leaves all log writes to the log thread. This is set in an ensemble: the other servers
+    /// can form a quorum without this server's log, so blocking on the local disk would needlessly delay commits.
     log_is_elsewhere: bool,
     /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
     disk_time: Duration,
@@ -559,8 +559,8 @@ impl Host for ServerHost {
     }
 
     fn forget_watches(&mut self, conn: ConnId) {
-        // Do not lock the watch table directly: a stream of reads that set watches could keep it locked and starve this
-        // thread. `self.change` takes the tree's write lock first, which blocks those reads.
+        // Use `self.change`, which blocks reads by taking the tree's write lock before it locks the watch table.
+        // Otherwise, a steady stream of reads that set watches could keep the table locked and starve this thread.
         self.change(|_, watches, _| watches.remove_connection(conn));
     }
 

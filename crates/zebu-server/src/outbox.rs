@@ -16,10 +16,10 @@ use zebu_tls::Records;
 use crate::limits::Limits;
 use crate::stats::ConnStats;
 
-/// Replies and events for one client, in order.
+/// The queue of replies and watch events for one client.
 ///
-/// Threads append replies while holding the lock on the applied state, so replies are queued in the same order as the
-/// states they reflect. Any thread may write the output, because writing needs only the socket.
+/// A thread holds the lock on the tree while it appends a reply, so a later reply never reflects an older state of the
+/// tree. Writing the queued output to the socket does not need that lock, so any thread can do it.
 pub(crate) struct Outbox {
     /// The write half of the socket. `None` after [`Outbox::release`].
     socket: RwLock<Option<OwnedWriteHalf>>,
@@ -47,8 +47,8 @@ pub(crate) struct Queue {
     /// Number of unsent bytes that are currently counted toward the memory limits. Data shared with the tree is not
     /// included.
     counted: usize,
-    /// This queue's contribution, in bytes, to the server-wide total of unsent node data that is shared with the tree.
-    /// May lag the queue's actual contents.
+    /// Number of unsent bytes that are references to node data in the tree, as last reported to the server-wide memory
+    /// accounting. May be out of date.
     counted_shared: usize,
     /// Number of bytes that [`Outbox::push`] has copied into the queue since the queue was last empty.
     pushed: usize,
@@ -150,7 +150,7 @@ thread_local! {
 }
 
 impl Outbox {
-    /// Creates a connection's outbox. `records` encrypts the output if the client uses TLS.
+    /// Creates a connection's outbox. `records` is the TLS state for encrypting the output, or `None` without TLS.
     pub(crate) fn new(socket: OwnedWriteHalf, records: Option<Arc<Mutex<Records>>>) -> Self {
         let queue = Queue {
             rope: Rope::default(),
@@ -201,9 +201,11 @@ impl Outbox {
     /// Queues a watch event or a reply from the node thread. Returns the client's backlog in bytes, so that the caller
     /// can disconnect a client that has stopped reading.
     ///
-    /// The backlog counts only unsent output that was queued through this method, and excludes node data shared with
-    /// the tree. Replies that the connection's own thread queues are left out, so that a client is not disconnected
-    /// just for reading one large reply slowly.
+    /// Two kinds of unsent output do not count toward the backlog:
+    ///
+    /// - Node data that is referenced in the tree rather than copied.
+    /// - Replies queued by the connection's own thread. Counting these could get a client disconnected just for reading
+    ///   one large reply slowly.
     pub(crate) fn push(&self, queue: &mut Queue, limits: &Limits, encode: impl FnOnce(&mut Rope)) -> usize {
         if self.len_with(queue) == 0 {
             queue.pushed = 0;
@@ -219,9 +221,9 @@ impl Outbox {
         queue.pushed.min(queue.rope.copied() + writing)
     }
 
-    /// Keeps the reply that was just appended, if the memory limits allow another `bytes` bytes. Otherwise, removes the
-    /// reply by truncating the queue to `mark`. Returns whether the reply was kept. Call [`Outbox::count`] after the
-    /// last reply in a series.
+    /// Checks that the reply just appended to the queue, of size `bytes`, fits within the memory limits. If it does not
+    /// fit, rolls the queue back to `mark` and returns `false`. Call [`Outbox::count`] once all replies have been
+    /// appended.
     pub(crate) fn keep_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, bytes: usize) -> bool {
         let fits = limits.may_keep(bytes);
         if !fits {
@@ -252,19 +254,19 @@ impl Outbox {
         self.queue.lock().counted
     }
 
-    /// Calls `visit` for each node value that an unsent reply holds by reference. Returns whether the caller must wake
+    /// Calls `visit` for each znode value that an unsent reply holds by reference. Returns whether the caller must wake
     /// the connection's task.
     ///
-    /// Waking is needed because this method briefly takes the writer lock. A thread that tries to flush at that moment
-    /// assumes that another thread is writing, and leaves the output unsent.
+    /// This method briefly takes the writer lock, and a concurrent flush does nothing if it finds that lock taken.
+    /// Waking the task ensures that the output still gets sent.
     #[must_use]
     pub(crate) fn each_shared(&self, mut visit: impl FnMut(&Value)) -> bool {
         if self.len() == 0 {
             return false;
         }
-        // Also visit the node value that is partly sent, which has already moved from the queue to `writer`. If another
-        // thread has locked `writer`, the value is being sent right now. The client is then not stalled, so the value
-        // can be skipped.
+        // A partly sent value has already moved from the queue to `writer`, so look there too. Skip it if another
+        // thread has locked `writer`: the value is being sent right now, and only values held by stalled clients
+        // matter.
         if let Some(writer) = self.writer.try_lock()
             && let Some(Chunk::Shared(value)) = &writer.current
         {
@@ -455,9 +457,8 @@ mod tests {
         Outbox::new(socket.unwrap().into_split().1, None)
     }
 
-    /// A long child list counts toward the memory limit for unsent replies, because the list takes extra memory. Node
-    /// data does not count, because the tree already stores it. The test checks this for a reply that holds both by
-    /// reference.
+    /// A reply can hold both a long child list and node data by reference. Only the child list counts toward the
+    /// memory limit for unsent replies, because the node data is stored in the tree anyway.
     #[tokio::test]
     async fn shared_bytes_that_are_not_part_of_the_tree_count_as_memory_of_replies() {
         const LEN: usize = 1 << 20;

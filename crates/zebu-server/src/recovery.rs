@@ -4,9 +4,8 @@ use zebu_store::{Recovered, Store, StoreError};
 use zebu_tree::{Divergence, Settings, Tree};
 use zebu_zab::RecentHistory;
 
-/// Loads the tree with [`zebu_recovery::restore`], and reports two kinds of problem. A mismatch between the tree and
-/// the digests in the transaction log is reported as an error message. A snapshot that may contain changes missing from
-/// the transaction log is reported as a warning.
+/// Loads the tree with [`zebu_recovery::restore`]. Logs an error if the tree does not match the digests in the
+/// transaction log. Logs a warning if the snapshot may contain changes that are missing from the transaction log.
 ///
 /// # Errors
 /// If the data files cannot be trusted.

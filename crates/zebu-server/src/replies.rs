@@ -24,7 +24,7 @@ use crate::stats::{Reading, Replies as ReplyStats, Run};
 /// are served in later iterations of the event loop.
 ///
 /// The limit keeps each round of socket writes to a few milliseconds, even if one change triggers watches for 100,000
-/// clients. Replies still keep pace with requests, because a batch holds requests from at most 2048 clients.
+/// clients. It equals the maximum number of clients with requests in one batch, so replies can keep pace with requests.
 const WRITTEN_AT_ONCE_MAX: usize = 2048;
 
 /// Delivers the node thread's replies and watch events to clients. Queues them in each connection's outbox, and tracks
@@ -44,8 +44,8 @@ pub(crate) struct Replies {
     /// Number of requests answered since the last flush. `answered_bytes` is the total size of their frames.
     answers: usize,
     answered_bytes: usize,
-    /// Pending update to the counters of the connection that was answered last. Consecutive replies to that connection
-    /// accumulate here until [`Replies::finish_run`] applies the update.
+    /// Statistics for the latest series of consecutive replies to one connection. [`Replies::finish_run`] applies them
+    /// to that connection's counters in a single update.
     run: Option<AnsweredRun>,
     /// Number of packets sent since the last flush.
     sent: u64,
@@ -56,8 +56,8 @@ pub(crate) struct Replies {
     /// Number of write requests that got no reply because the client had disconnected. Reset at each flush.
     unanswered: u64,
     read_latency: Run,
-    /// Latencies of reads that had to wait for an earlier request, reported as `read_commitproc_time_ms`. The samples
-    /// are the same as in `read_latency`, because the node thread answers only reads that had to wait.
+    /// Latencies of reads that had to wait for an earlier request, reported as `read_commitproc_time_ms`. Only such
+    /// reads reach the node thread, so this field receives the same samples as `read_latency`.
     waiting_read: Run,
     update_latency: Run,
     by_operation: ReplyStats,
@@ -80,8 +80,8 @@ impl Outputs<ConnHandle> for Replies {
         self.count_event();
         let mut queue = conn.outbox.lock();
         if queue.is_over || conn.closing() == Some(Close::Now) {
-            // Drop this reply, because the connection is closing. An earlier request may have gone unanswered, and the
-            // client must not see a gap in the sequence of replies.
+            // Drop this reply, because the connection is closing. An earlier request may have gone unanswered, in which
+            // case the client would receive this reply out of sequence.
             self.sent_bytes = 0;
             return;
         }
@@ -142,8 +142,8 @@ impl Outputs<ConnHandle> for Replies {
         if !conn.is_renewal.load(Ordering::Relaxed) {
             self.count_session(conn);
         }
-        // Increment the sent-packet counter now, not at the next flush. The connection's task may send the handshake
-        // response before that flush, and the client could then see statistics that do not include the response.
+        // Count the handshake response as sent now, rather than at the next flush. The connection's task may send the
+        // response before that flush, and a client that then queried the statistics would find one packet missing.
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
@@ -200,12 +200,12 @@ impl Replies {
         }
     }
 
-    /// Looks at an event before the node handles it, to collect data for the statistics and the slow-request log.
+    /// Collects data from an event for the statistics and the slow-request log. Call this before the event is handled.
     pub(crate) fn note(&mut self, event: &NodeEvent) {
         if let NodeEvent::Connect { .. } = event {
-            // Refresh `last_zxid`, because it is recorded in the connection's statistics when the session is created.
-            // For a global session, applying the `createSession` transaction would refresh it anyway, but a local
-            // session is created without a transaction.
+            // A new session records `last_zxid` in its connection's statistics, so bring the value up to date. This
+            // matters only for local sessions. For a global session, applying the `createSession` transaction updates
+            // `last_zxid` anyway.
             self.last_zxid = self.shared.replica.read().tree().last_zxid();
         }
         if let NodeEvent::Logged(batch) = event {
@@ -280,8 +280,8 @@ impl Replies {
             _ => {
                 self.finish_run();
                 if let Some(session) = conn.session_handle() {
-                    // Refresh the session's timeout. The client has been waiting for this reply, so its silence must
-                    // not count against it, however long the wait was.
+                    // Reset the session timeout. The client may have been silent only because it was waiting for this
+                    // reply, so even a long wait must not make its session expire.
                     session.touch(self.now);
                 }
                 self.run = Some(AnsweredRun {
@@ -295,8 +295,8 @@ impl Replies {
         }
     }
 
-    /// Adds the length of the most recent packet to the total for watch events. Has no effect if that packet was
-    /// already counted as a reply.
+    /// Counts the most recent packet as a watch event by adding its length to `event_bytes`. Does nothing if the packet
+    /// was already counted as a reply.
     const fn count_event(&mut self) {
         let bytes = std::mem::replace(&mut self.sent_bytes, 0);
         self.event_bytes += bytes.saturating_sub(4);
@@ -366,8 +366,8 @@ impl Replies {
             tracing::warn!(%peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
         }
         for at in 0..WRITTEN_AT_ONCE_MAX {
-            // Alternate between the newest and the oldest connection with pending output. New replies then do not wait
-            // behind a long backlog, and the backlog still shrinks.
+            // Take connections alternately from the back and the front of the queue. This way, new replies are sent
+            // promptly even if there is a long backlog, and the backlog still shrinks.
             let next = match at % 2 {
                 0 => self.noted.pop_back(),
                 _ => self.noted.pop_front(),

@@ -50,7 +50,7 @@ pub fn log_threads() {
         let known = busy.iter().find(|known| known.tid == Some(task.tid));
         log_thread(Some(task), known);
     }
-    // Without `/proc`, list only the threads that have recorded an activity.
+    // If `/proc` is unavailable, list only the threads that have recorded what they are doing.
     for known in busy.iter().filter(|_| tasks.is_empty()) {
         log_thread(None, Some(known));
     }

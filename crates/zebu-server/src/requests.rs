@@ -23,8 +23,9 @@ mod throttled;
 /// writers from waiting long.
 const READS_PER_LOCK: usize = 256;
 
-/// Maximum size of a child list or ACL that the node thread will copy into a reply, since all clients wait during the
-/// copy. Requests for longer lists are answered by the connection's own thread, after all earlier replies.
+/// Maximum size of a child list or ACL that the node thread will copy into a reply. Copying more would hold up all
+/// other clients. A request for a longer list is answered by the connection's own thread instead, once all earlier
+/// requests have been answered.
 const NODE_LIST_BYTES_MAX: u32 = 32 << 10;
 
 /// Maximum total size of the child lists and ACLs that one connection may request from the node thread at a time.
@@ -37,8 +38,8 @@ const NODE_LISTS_BYTES_MAX: u32 = 512 << 10;
 /// from waiting long.
 const BYTES_PER_LOCK: usize = 256 << 10;
 
-/// Maximum size of a watch re-registration request handled on the node thread. Longer ones are handled on the
-/// connection's own thread.
+/// Maximum size of a `setWatches` request that the node thread will handle. Larger ones are handled on the connection's
+/// own thread.
 const NODE_WATCHES_BYTES_MAX: usize = 32 << 10;
 
 /// Maximum number of bytes to reserve in advance for a batch of requests. The limit bounds the waste if the batch ends
@@ -99,8 +100,8 @@ struct Turn<'a> {
     is_throttled: bool,
 }
 
-/// Locks on the applied state and the connection's output queue. While both are held, all replies reflect the same
-/// state and stay in order.
+/// Locks on the tree and on the connection's output queue. Replies that are queued while both locks are held reflect
+/// the same state of the tree, and stay in order.
 struct Held<'a> {
     replica: RwLockReadGuard<'a, Replica>,
     queue: MutexGuard<'a, Queue>,
@@ -112,8 +113,8 @@ impl Requests {
         self.waits_for_others
     }
 
-    /// Returns whether the connection is waiting because its next reply is large and the unsent replies of all
-    /// connections use too much memory.
+    /// Returns whether the connection is waiting for memory for a large reply. This happens when unsent replies use too
+    /// much memory server-wide.
     pub(crate) const fn waits_for_room(&self) -> bool {
         self.waits_for_room.is_some()
     }
@@ -150,7 +151,7 @@ impl Requests {
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
         }
-        // Refuse a request that has waited too long, even if it could be executed now.
+        // Reject a request that was throttled for too long, even if the server could execute it now.
         let mut is_late = waited_ms.is_some_and(|waited_ms| turn.is_late(waited_ms));
         let mut used = 0;
         let flow = loop {
@@ -197,8 +198,8 @@ impl Turn<'_> {
         }
         let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
         if is_throttled && !has_request && limits.may_gather() {
-            // Although the connection is throttled, keep reading until one complete request has arrived. The server
-            // rejects requests that are throttled for too long, and that timer starts only once a request is complete.
+            // Keep reading until one complete request has arrived, even though the connection is throttled. Otherwise,
+            // the timeout for throttled requests would never start, because it applies only to complete requests.
             return None;
         }
         self.submit();
@@ -206,9 +207,9 @@ impl Turn<'_> {
         if is_idle && limits.may_submit(0) {
             return None;
         }
-        // If this connection has no request in flight, no reply will wake it. It must then wait until requests from
-        // other connections complete and the server is back under its limits. The caller rechecks the limits just
-        // before waiting.
+        // A paused connection is normally woken once its own requests are answered. If it has none in flight, it must
+        // instead wait for other connections' requests to complete, which brings the server back under its limits. The
+        // caller rechecks the limits just before waiting.
         self.state.waits_for_others = is_idle;
         // The connection is about to wait. Make sure that the statistics show it as paused, even if it has no requests
         // in flight.
@@ -290,9 +291,9 @@ impl Turn<'_> {
         })
     }
 
-    /// Estimates the cost of answering a request on the node thread, as the bytes of child names or ACL entries to
-    /// copy. Returns `None` if the request is too expensive for that thread. The connection's own thread then answers
-    /// it, once all earlier requests have been answered.
+    /// Estimates how many bytes of child names or ACL entries the node thread would have to copy to answer a request.
+    /// Returns `None` if the request is too expensive for the node thread. Such a request is answered by the
+    /// connection's own thread, after all earlier requests.
     fn node_cost(&self, frame: &RequestFrame<'_>) -> Option<u32> {
         if is_costly(frame.op) || sets_watches(frame.op) && frame.body.len() > NODE_WATCHES_BYTES_MAX {
             return None;
@@ -324,9 +325,9 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // If the server has no leader or the connection is marked for closing, close the connection without answering.
-        // The second check catches connections that were opened before the last election. They have lost their watches,
-        // so they must not be used even if there is a leader again.
+        // Close the connection without replying if the server has no leader. Also close it if it is marked for closing,
+        // as all connections from before the last election are. Those connections have lost their watches, so they must
+        // not be used even after a new leader is elected.
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
@@ -386,9 +387,9 @@ impl Turn<'_> {
                 }
             };
             let copied = match is_long_list {
-                // Count the whole reply toward the memory limit, because a long child list is a copy, not a reference
-                // into the tree. Several replies may share one copy, but count it for each of them: if the children
-                // keep changing, every reply needs its own copy.
+                // A long child list is copied out of the tree, so the whole reply counts toward the memory limit.
+                // Several replies can share one copy, but assume the worst case: the children keep changing, so that
+                // every reply needs its own copy.
                 true => queue.rope.len().saturating_sub(before),
                 false => queue.rope.copied().saturating_sub(copied_before),
             };
@@ -470,24 +471,25 @@ impl Turn<'_> {
             flow = Flow::Wait;
         }
         if yields || is_unfinished {
-            // Release the lock, so that writers can continue, and let other connections on this thread run.
+            // Pause this connection, so that writers can lock the tree and other connections on this thread can run.
             self.conn.is_choked.store(true, Ordering::Release);
             flow = Flow::Wait;
         }
         if is_unfinished && !self.shared.queue.is_reader_asleep() {
-            // Yield, in case the node thread is waiting to run on this CPU. The current thread never blocks during a
-            // long request. Without the yield, the kernel would not switch threads until its next timer tick, often 4
-            // ms away.
+            // Yield, in case the node thread is waiting for this CPU. This thread never blocks during a long request,
+            // so the node thread would otherwise have to wait for the kernel's next timer tick, often 4 ms away.
             std::thread::yield_now();
         }
         (used, flow)
     }
 
-    /// Collects consecutive requests from `bytes` into a batch for the node thread. `frame` is the first request,
-    /// already parsed. `list_bytes` is the estimated size of the child list or ACL in its reply (see
-    /// [`Self::node_cost`]), which counts toward `NODE_LISTS_BYTES_MAX`.
+    /// Collects consecutive requests from `bytes` into a batch for the node thread.
+    ///
+    /// `frame` is the first request, already parsed, and `list_bytes` is that request's cost as estimated by
+    /// [`Self::node_cost`]. The cost counts toward the connection's limit, `NODE_LISTS_BYTES_MAX`.
     fn gather<'b>(&mut self, mut frame: RequestFrame<'b>, mut list_bytes: u32, bytes: &'b [u8]) -> Handled {
-        // Pipelined requests usually have similar sizes, so the batch rarely has to grow after this.
+        // Preallocate the batch, assuming that the remaining requests are the same size as the first. Pipelined
+        // requests usually have similar sizes, so the batch rarely needs to be reallocated.
         let expected = bytes.len().min(RESERVED_BYTES_MAX) / frame.whole.len();
         let room = self.shared.limits.room(self.submitted.len());
         self.submitted.reserve(&frame, expected.min(room));
@@ -528,8 +530,8 @@ impl Turn<'_> {
         self.shared.stats.requests.large_rejected.add(1);
     }
 
-    /// Returns whether the connection has requests in flight, and if so, sets `is_paused`. That flag asks the node
-    /// thread to wake the connection's task after answering all of these requests.
+    /// Pauses the connection if it has requests in flight, and returns whether it was paused. The node thread wakes the
+    /// connection's task once all those requests have been answered.
     fn pause_if_in_flight(&self) -> bool {
         // The order matters, to avoid a lost wakeup. This thread sets `is_paused` and then reads `in_flight`. The node
         // thread decrements `in_flight` and then reads `is_paused`. All four operations are sequentially consistent, so
@@ -578,7 +580,7 @@ fn proves_identity(op: i32) -> bool {
 }
 
 /// Returns whether a read operation can take time proportional to the size of the tree, even if its request and reply
-/// are small. This includes `multiRead`, which may build most of a reply before finding that it is too large.
+/// are small. `multiRead` is one of these, because it may build a huge reply only to discard it as too large.
 fn is_costly(op: i32) -> bool {
     [OpCode::GetAllChildrenNumber, OpCode::GetEphemerals, OpCode::MultiRead]
         .map(OpCode::code)

@@ -41,8 +41,8 @@ pub(crate) fn login_of_clients(config: &Config) -> Result<Option<ServerLogin>, S
     };
     let default_realm = match zebu_sasl::default_realm(&settings) {
         Err(error) if kerberos.requires_config_file => return Err(failed(error)),
-        // Otherwise, continue even if the default Kerberos realm cannot be determined. Password authentication needs no
-        // Kerberos configuration.
+        // If no Kerberos configuration file is required, continue without a default realm on error. Password
+        // authentication does not need one.
         realm => realm.ok().flatten(),
     };
     let names = NameRules::parse(&kerberos.auth_to_local, &default_realm.unwrap_or_default())

@@ -84,10 +84,9 @@ impl Server {
                 "the file system has no locks: make sure that no other server uses this data directory"
             );
         }
-        // Open the client ports before reading the data, so that startup fails if another server is still running here
-        // with the same configuration. Otherwise, recovery could find a log record that the other server is still
-        // writing, and remove it as incomplete. The directory lock alone does not prevent this, because Java servers do
-        // not take the lock.
+        // Bind the client ports before reading the data, so that startup fails early if a server with the same
+        // configuration is still running. The directory lock is not enough, because Java servers do not take it. If
+        // recovery ran alongside such a server, it could delete a log record that is still being written.
         let ports = ClientPorts::open(&config, tls)?;
         let addresses = ports.addresses()?;
         let recent_count = match config.is_distributed() {
@@ -97,8 +96,8 @@ impl Server {
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
         let load = || recovery::restore(&store, settings, recent_count);
-        // Loading can take a while, so start a thread that rejects clients in the meantime. A new data directory needs
-        // no such thread: it loads in less time than the thread would take to start.
+        // Loading can take a while, so start a thread that rejects clients in the meantime. Skip this for a new data
+        // directory, which loads faster than a thread can start.
         let (tree, recovered, recent) = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,
@@ -183,9 +182,8 @@ impl Server {
             room: Mutex::new(room),
             metrics_address: None,
         };
-        // This rebinding changes the drop order: on an error, `starting` is dropped before `server`. The opposite order
-        // would deadlock. Dropping `server` joins the node thread, and during startup that thread exits only once
-        // `starting` is dropped.
+        // Redeclare `starting` so that, on an error, it is dropped before `server`. Dropping `starting` lets the node
+        // thread exit, and dropping `server` waits for that thread, so the opposite order would deadlock.
         let starting = starting;
         if let Some(audit) = &server.shared.audit {
             audit.server(ServerEvent::Started);
@@ -295,9 +293,11 @@ impl Drop for Server {
     }
 }
 
-/// Waits for other threads to release the shared state, which includes the lock on the data directory. Otherwise, the
-/// next server could fail to open the directory. Threads can briefly outlive a stop or a failed start, for example
-/// while they receive a tree or free memory.
+/// Waits until no other thread holds the shared state. That state owns the lock on the data directory, so the next
+/// server cannot open the directory until the state is dropped.
+///
+/// A thread can keep running briefly after the server stops or fails to start, for example if it is still receiving a
+/// snapshot or freeing memory.
 fn wait_for_release(shared: &Arc<Shared>) {
     let deadline = Instant::now() + RELEASE_TIMEOUT;
     while Arc::strong_count(shared) > 1 && Instant::now() < deadline {
@@ -464,8 +464,8 @@ mod tests {
         }
     }
 
-    /// A starting server must not repair a log that another server is still writing. It would mistake the record being
-    /// written for one left incomplete by a crash, and remove it.
+    /// Startup must not repair a log that another server is still writing. The repair would mistake a half-written
+    /// record for crash damage, and remove it.
     #[test]
     fn log_is_not_repaired_while_another_server_has_the_client_port() {
         let dir = tempfile::tempdir().unwrap();

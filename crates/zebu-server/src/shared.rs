@@ -129,8 +129,7 @@ pub(crate) struct Shared {
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// The committed ensemble configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
-    /// The client port requested by a reconfiguration, held here until the code that accepts client connections picks
-    /// it up.
+    /// Hands a new client port to the accept loop after a reconfiguration.
     pub(crate) new_client_port: NewClientPort,
     /// Addresses of the other servers.
     pub(crate) names: Arc<Names>,
@@ -256,8 +255,8 @@ impl Shared {
         self.config.is_distributed() && self.config.sessions.local || self.role() == ServerRole::ReadOnly
     }
 
-    /// Returns whether a client connected to the TLS-only port (`secureClientPort`). `local` is the connection's local
-    /// address, or `None` if the client has disconnected.
+    /// Returns whether a connection was accepted on the TLS-only port (`secureClientPort`). `local` is the connection's
+    /// local address, or `None` if the client has disconnected.
     pub(crate) fn is_secure_port(&self, local: Option<SocketAddr>) -> bool {
         let [_, secure] = self.client_addresses.get().copied().unwrap_or_default();
         let (Some(secure), Some(local)) = (secure, local) else {

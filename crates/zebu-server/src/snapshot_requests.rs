@@ -20,7 +20,7 @@ pub(crate) struct Request {
 #[derive(Default)]
 pub(crate) struct SnapshotRequests {
     waiting: Mutex<Vec<Request>>,
-    /// Whether `waiting` may contain requests. If not, the node thread does not lock `waiting`.
+    /// Whether `waiting` may contain requests. Lets the node thread check for requests without taking the lock.
     is_any: AtomicBool,
 }
 

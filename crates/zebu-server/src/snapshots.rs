@@ -1,15 +1,15 @@
 //! Decides when snapshots are taken, writes them on a separate thread, and removes old files.
 //!
-//! A snapshot is due once the log has grown by about the size of the tree since the last snapshot, but never earlier
-//! than `snapCount` and `snapSizeLimitInKb` allow. The cost of snapshots therefore grows with the volume of writes, not
-//! with the size of the tree. After a restart, the log to replay is at most about as large as the snapshot. (Java
-//! ZooKeeper considers only `snapCount` and `snapSizeLimitInKb`, so it writes a large tree again and again under load.)
-//! If the log has a small disk of its own, snapshots are taken earlier, so that old log files can be deleted.
+//! A snapshot is due when two conditions hold: the `snapCount` or `snapSizeLimitInKb` threshold has been reached, and
+//! the log has grown by about the size of the tree since the last snapshot. Java ZooKeeper has only the first
+//! condition, so under load it writes a large tree again and again. The second condition keeps the cost of snapshots
+//! proportional to the volume of writes, while the log to replay after a restart is still no larger than about one
+//! snapshot. If the log has a small disk of its own, snapshots are taken earlier, so that old log files can be deleted.
 //!
-//! A finished snapshot file never contains transactions that are missing from the log. In an ensemble, however, the
-//! other servers can commit transactions before they are durable in this server's log, and under load a slow disk may
-//! never catch up. A snapshot can therefore start at any time, but the file gets its final name only once the
-//! snapshot's last transaction is in the log.
+//! A finished snapshot must not contain transactions that are missing from the log. In an ensemble, however, the tree
+//! can be ahead of this server's log, because the other servers can commit transactions on their own. Waiting for the
+//! log to catch up could take forever on a slow disk under load. Instead, a snapshot starts right away, but its file
+//! gets its final name only once the snapshot's last transaction is in the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -39,11 +39,11 @@ const PIECE_BYTES: usize = 128 << 10;
 /// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
 /// writing one takes only a few milliseconds.
 const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// If the log has a disk of its own, a snapshot is postponed only until the log has grown by `1 / LOG_SHARE` of that
-/// disk's free space.
+/// Limits log growth between snapshots when the log has its own disk. A snapshot is no longer postponed once the log
+/// has grown by `1 / LOG_SHARE` of that disk's free space.
 ///
-/// Normally, the larger the tree, the more the log must grow between snapshots. With a large tree, the log could then
-/// fill its disk, because a log file can be deleted only after several newer snapshots exist.
+/// Without this limit, the log could fill its disk: a large tree is snapshotted rarely, and a log file can be deleted
+/// only after several newer snapshots exist.
 const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
@@ -71,8 +71,8 @@ struct Taken {
     asker: Option<Asker>,
 }
 
-/// Time limit for a requested snapshot to start. A snapshot cannot start while the server is receiving the leader's
-/// tree or has lost its data. It also cannot start on an observer that keeps no transaction log.
+/// How long to wait for a requested snapshot to start. A timeout is needed because a server cannot always take a
+/// snapshot: it may be receiving the leader's tree, have lost its data, or be an observer without a transaction log.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests a snapshot of the current tree. Returns the snapshot file once it is complete and durable.
@@ -120,8 +120,8 @@ impl Work {
 
     fn abandon(&self) {
         if !self.is_abandoned.swap(true, Ordering::AcqRel) {
-            // Take the lock briefly to avoid a lost wakeup: any thread that saw `is_abandoned` as false is then already
-            // waiting on `changed`.
+            // Take the lock briefly to avoid a lost wakeup. The snapshot thread holds this lock from checking
+            // `is_abandoned` until it starts waiting, so the notification cannot fall between those two steps.
             drop(self.logged.lock());
             self.changed.notify_all();
         }
@@ -148,17 +148,15 @@ impl Work {
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
 struct Due {
-    /// Threshold for the running total of transactions. Exceeding it triggers a snapshot, provided that the log has
-    /// grown enough (see `growth`). After each snapshot, the threshold is set to the current total plus 50 to 100% of
-    /// `snapCount`.
+    /// A snapshot is due when the total number of transactions exceeds this value, provided that the log has grown
+    /// enough (see `growth`). Each snapshot resets the value to the current total plus 50 to 100% of `snapCount`.
     txns: u64,
-    /// Threshold for the running total of logged bytes. Exceeding it triggers a snapshot, provided that the log has
-    /// grown enough (see `growth`). After each snapshot, the threshold is set to the current total plus 50 to 100% of
-    /// `snapSizeLimitInKb`.
+    /// Like `txns`, but for the total number of bytes logged. Each snapshot resets the value to the current total plus
+    /// 50 to 100% of `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// How much the log must grow before the next snapshot, as `(start, percent)`. The total number of bytes logged
-    /// must exceed `start`, the total at the last snapshot, by about `percent`% of the tree's size. `None` after
-    /// startup, when `start` is unknown.
+    /// The log growth required for the next snapshot, as `(start, percent)`: the log must grow by about `percent`% of
+    /// the tree's size. Growth is measured from `start`, the total number of bytes logged as of the last snapshot.
+    /// `None` after startup, when that total is unknown.
     growth: Option<(u64, u64)>,
 }
 
@@ -233,9 +231,11 @@ impl Snapshots {
         };
     }
 
-    /// Returns whether a snapshot is due. `txns` and `log_bytes` are the count and total size of all transactions since
-    /// startup. `tree_bytes` is called only if the tree size is needed. `log_room` is the free space on the log's disk.
-    /// Pass `None` if the log and the snapshots share a disk.
+    /// Returns whether a snapshot is due.
+    ///
+    /// - `txns` and `log_bytes` are the count and total size of all transactions since startup.
+    /// - `tree_bytes` computes the size of the tree, and is called only if needed.
+    /// - `log_room` is the free space on the log's disk, or `None` if the log and the snapshots share a disk.
     pub(crate) fn is_due(
         &self,
         txns: u64,

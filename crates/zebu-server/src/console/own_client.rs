@@ -88,8 +88,8 @@ impl OwnClient {
             read_only: Some(false),
         };
         client.send(|out| request.encode(out)).await.map_err(lost)?;
-        // Report a failed read as "not serving": the server hangs up at this point if it is not serving clients, or is
-        // serving only read-only clients.
+        // Report a failed read as "not serving", because a server that is not serving clients, or is in read-only mode,
+        // closes the connection during the handshake.
         let response = client.receive().await.map_err(|_| Refusal::not_serving())?;
         match ConnectResponse::decode(&response) {
             Ok(response) if response.session != SessionId::NONE => Ok(client),

@@ -73,7 +73,7 @@ pub(crate) enum AuthenticationError {
     Login(#[from] LoginError),
 }
 
-/// Reason for refusing a connection from another server.
+/// Why an incoming connection from another server failed SASL authentication.
 #[derive(Debug, Error)]
 pub(super) enum Unauthenticated {
     #[error("the caller does not authenticate itself, which is required (quorum.auth.serverRequireSasl=true)")]
@@ -108,7 +108,7 @@ fn read(config: &Config) -> Result<JaasFile, AuthenticationError> {
     Ok(crate::sasl::read(&config.sasl, path).map_err(LoginError::from)?)
 }
 
-/// Returns the two sections of the JAAS login file that apply to outgoing and incoming connections. As in Java
+/// Returns the JAAS file's section for outgoing connections and its section for incoming connections. As in Java
 /// ZooKeeper, both must exist even if this server uses only one.
 fn sections<'f>(file: &'f JaasFile, config: &Config) -> Result<(&'f Section, &'f Section), AuthenticationError> {
     let sasl = &config.ensemble.sasl;
@@ -136,7 +136,7 @@ impl Authentication {
     /// Reads users, passwords and keys from the JAAS file. Returns `None` if SASL between servers is disabled.
     ///
     /// # Errors
-    /// If the settings or the JAAS file do not allow this server to authenticate itself and other servers.
+    /// If the settings or the JAAS file are unusable for either outgoing or incoming connections.
     pub(super) fn new(config: &Config) -> Result<Option<Self>, AuthenticationError> {
         let sasl = &config.ensemble.sasl;
         if !sasl.enabled {
@@ -158,14 +158,15 @@ impl Authentication {
         }))
     }
 
-    /// Authenticates the peer on an incoming connection. If SASL is optional, also accepts a peer that does not use
-    /// SASL. Pass the bytes already read from the connection in `received`. On return, `received` holds the bytes that
-    /// follow the SASL packets. The `hosts` function lists the hosts of the ensemble members, for checking a Kerberos
-    /// principal.
+    /// Authenticates the peer on an incoming connection. If SASL is optional, also accepts a peer that does not use it.
+    ///
+    /// - `received` holds the bytes already read from the connection. On return, it holds any bytes that follow the
+    ///   SASL packets.
+    /// - `hosts` returns the hosts of the ensemble members. A Kerberos principal must name one of them.
     ///
     /// # Errors
-    /// If authentication fails, or is required but missing. The caller must then close the connection. With optional
-    /// SASL, a peer that disconnects without starting SASL causes [`Unauthenticated::Closed`].
+    /// If authentication fails, or is required but missing. The caller must then close the connection. If SASL is
+    /// optional and the peer disconnects without starting it, the error is [`Unauthenticated::Closed`].
     pub(super) async fn accept(
         &self,
         transport: &mut Transport,
@@ -341,8 +342,8 @@ async fn prove(
     Ok(())
 }
 
-/// Returns whether the other end starts with a SASL packet. Returns `None` if the connection is closed before this can
-/// be determined.
+/// Returns whether the peer's next bytes are the start of a SASL packet, or `None` if the connection closes before
+/// enough bytes have arrived.
 async fn begins_to_authenticate(transport: &mut Transport, received: &mut Vec<u8>) -> io::Result<Option<bool>> {
     loop {
         let count = received.len().min(MAGIC.len());
@@ -366,8 +367,8 @@ async fn send(transport: &mut Transport, status: Status, token: Option<&[u8]>) -
     transport.flush().await
 }
 
-/// Receives a SASL packet. Leaves the bytes that follow the packet in `received`. Returns an empty token for a null
-/// buffer.
+/// Receives a SASL packet, and returns its status and token. A null token is returned as an empty one. Any bytes after
+/// the packet are left in `received`.
 async fn receive(transport: &mut Transport, received: &mut Vec<u8>) -> io::Result<(Status, Vec<u8>)> {
     let invalid = |what| io::Error::new(io::ErrorKind::InvalidData, what);
     loop {

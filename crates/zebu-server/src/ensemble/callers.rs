@@ -43,11 +43,11 @@ impl CallerKind {
 }
 
 impl KnownFaults {
-    /// Logs that `port` refused a connection for sending text (such as HTTP) or an unexpected TLS handshake. Port
-    /// probes and recent duplicates are not logged.
+    /// Logs that a connection to `port` was rejected because the peer sent text (such as HTTP) or an unexpected TLS
+    /// handshake. Port probes and recently logged errors are skipped.
     ///
-    /// Returns `true` if the calling code must log the refusal itself. That is the case for `CallerKind::Unknown`,
-    /// because the peer could be a real ZooKeeper server.
+    /// If the peer could be a real ZooKeeper server (`CallerKind::Unknown`), this method logs nothing and returns
+    /// `true`. The calling code must then log the error itself.
     pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
@@ -81,9 +81,8 @@ mod tests {
             (b"GET / HT", CallerKind::Text),
             (b"PROXY TCP4 \x00", CallerKind::Text),
             (&[0x16, 0x03, 0x01, 0x02, 0x00], CallerKind::Tls),
-            // `Unknown` means "possibly a ZooKeeper server", so real server traffic must get this result. The next
-            // three cases are the start of an initial message on the election port, a bare server id, and the start of
-            // a FOLLOWERINFO packet.
+            // Traffic from a ZooKeeper server must be classified as `Unknown`. The next three cases are what a server
+            // may send first: an initial message on the election port, a bare server id, or a FOLLOWERINFO packet.
             (&[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0, 0], CallerKind::Unknown),
             (&[0, 0, 0, 0, 0, 0, 0, 0x31], CallerKind::Unknown),
             (&[0, 0, 0, 11], CallerKind::Unknown),

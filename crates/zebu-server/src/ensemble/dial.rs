@@ -225,8 +225,8 @@ pub(super) mod tests {
             Ok(())
         };
         let opening = async {
-            // Start listening only after `connect` has begun to retry. The first two connection attempts go to the two
-            // addresses, so wait for the third attempt.
+            // Start listening only after `connect` has begun to retry. There are two addresses, so the third connection
+            // attempt is the first retry.
             for _ in 0..3 {
                 has_begun.recv().await.unwrap();
             }
@@ -242,8 +242,8 @@ pub(super) mod tests {
     async fn a_socket_is_never_connected_with_itself() {
         let own = refusing();
         let address = SocketAddr::new(own.host.parse().unwrap(), own.port);
-        // Force the socket to connect to itself by binding it to the destination port. Left to choose a source port,
-        // the kernel would rarely pick this one.
+        // Force the socket to connect to itself by binding it to the destination port. The kernel can pick that source
+        // port by chance, but too rarely for a test.
         let bind = move |socket: &TcpSocket| socket.bind(address);
         let failure = connect(vec![(own, Ok(vec![address]))], bind, &Arc::default(), ONCE).await;
         let failure = failure.err().unwrap();

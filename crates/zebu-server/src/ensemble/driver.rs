@@ -92,8 +92,8 @@ impl Driver for EnsembleDriver {
         self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
         let now = shared.clock.mono();
-        // Now that the urgent work is done, send the transactions that were deferred for some observers. These
-        // observers have not forwarded a request recently, so the delay holds up no replies.
+        // Now that the urgent work is done, send deferred transactions to observers. Deferring them delays no replies,
+        // because it is done only for observers that have not forwarded a request recently.
         self.outside.links.learners.take_turns(now);
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
@@ -180,10 +180,10 @@ impl EnsembleDriver {
                 messages,
                 unhandled,
             } => {
-                // If the leader has disconnected and this batch of messages is over a tick old, discard the batch and
-                // stop following. Working through the whole backlog first would keep this server serving clients
-                // without a leader. A more recent batch is still handled, because clients may be waiting for its
-                // results.
+                // If the leader has disconnected and these messages are more than a tick old, discard them and stop
+                // following right away. Otherwise, this server would keep serving clients without a leader until it had
+                // worked through its backlog. Recent messages are still handled, because clients may be waiting for the
+                // transactions in them.
                 let patience = Duration::from_millis(out.host.shared.config.tick_time_ms.into());
                 if unhandled.is_outdated(patience) {
                     return member.leader_lost(out, connection);
@@ -227,10 +227,10 @@ impl EnsembleDriver {
 
 /// Clears the digest of a tree that was received from a leader.
 ///
-/// A snapshot from a Java leader may already include parts of transactions newer than the snapshot's zxid, so its
-/// digest may not match the tree as of any one transaction. Saving such a digest would cause false digest mismatches
-/// when the log is replayed at the next start. The digest is set to zero, as on Java learners, rather than omitted: a
-/// Java server would misread the snapshot's next section as the digest.
+/// A Java leader's snapshot is fuzzy: it may include parts of transactions newer than its zxid. Saving its digest could
+/// therefore cause false digest mismatches when the log is replayed at the next start.
+///
+/// As on Java learners, the digest is zeroed. If it were omitted, Java would misread the next section as the digest.
 ///
 /// Source: `DataTree.serializeZxidDigest`.
 fn without_digest(sections: Sections) -> Sections {
@@ -594,8 +594,8 @@ impl Outside for ServerOutside {
         if let Some(link) = &self.links.leader {
             link.flush();
         }
-        // Measure how long a follower takes to relay transactions to its observers. Only such a follower has both a
-        // leader and learners.
+        // A server that has both a leader and learners is a follower that serves observers. Measure how long it takes
+        // to relay transactions to them.
         let relaying_since = (self.links.leader.is_some() && self.links.learners.has_informs()).then(Instant::now);
         self.links.learners.flush(self.host.replies.now);
         if let Some(since) = relaying_since {

@@ -31,18 +31,19 @@ use crate::links::names::Names;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Time limits for connecting to a leader. A learner may get the election result before the new leader does, so the
-/// leader's port may not be open yet. If the port does not open in time, the learner assumes that the elected server is
-/// unreachable or no longer the leader.
+/// Time limits for connecting to a leader.
 ///
-/// These limits are much shorter than Java ZooKeeper's default, `initLimit`. Most operators make `initLimit` long
-/// enough to transfer a large tree, and a learner would waste all that time if the leader's machine is down.
+/// The leader's port may not be open yet, because a learner can finish the election before the leader does. If the port
+/// does not open in time, the learner assumes that the elected server is unreachable or no longer the leader.
+///
+/// By default, Java ZooKeeper waits for `initLimit`, which is usually set high enough to transfer a large tree. These
+/// limits are much shorter, so that a learner does not waste that much time on a leader whose machine is down.
 const TIMEOUTS: DialTimeouts = DialTimeouts {
     answer: Duration::from_millis(1500),
     again: Duration::from_millis(1500),
 };
-/// Timeout for the first lookup of the leader's host name. It is generous because a slow lookup does not mean that the
-/// leader has failed: a lookup takes ten seconds if the first two nameservers do not respond.
+/// Timeout for the first DNS lookup of the leader's host name. It is generous, so that slow DNS is not mistaken for a
+/// failed leader. For example, a lookup takes ten seconds if the first two nameservers do not respond.
 const LOOK_UP: Duration = Duration::from_secs(12);
 /// How long to wait before retrying a failed lookup of the leader's host name.
 const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
@@ -51,9 +52,10 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
-/// Returns the time limits for connecting to one of the servers in `routes`. With a single server, the connect timeout
-/// is `connectToLearnerMasterLimit`, if set; `initLimit` still limits the overall wait. An observer that has several
-/// servers to choose from waits only briefly for each.
+/// Returns the time limits for connecting to one of the servers in `routes`.
+///
+/// If there is only one server, `connectToLearnerMasterLimit` overrides the short default connect timeout, although
+/// `initLimit` still limits the overall wait. An observer with several servers to choose from always uses the default.
 fn timeouts(config: &Config, routes: &[Route]) -> DialTimeouts {
     let limit = config.ensemble.connect_to_learner_master_limit_ticks;
     match limit.filter(|_| routes.len() == 1) {
@@ -223,9 +225,9 @@ impl Task {
                         messages,
                         unhandled,
                     };
-                    // PROPOSAL, COMMIT and INFORM messages may be handled on this thread, which avoids waking the node
-                    // thread. All other messages are passed to the node thread. Synchronization messages in particular
-                    // often need slow disk I/O, which would keep this thread from reading from the leader.
+                    // If possible, handle PROPOSAL, COMMIT and INFORM messages on this thread, to avoid waking the node
+                    // thread. Pass all other messages to the node thread: they may need slow disk I/O, especially
+                    // during synchronization, and this thread has to keep reading from the leader.
                     match is_routine {
                         true => self.shared.queue.push_or_handle(count, NodeEvent::Peer(event)),
                         false => self.notify_node(event),

@@ -12,28 +12,31 @@ use zebu_zab::LearnerId;
 use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
-/// Maximum size of the transactions buffered for observers, in bytes. At this limit, the slowest observer is
-/// disconnected. It then reconnects and catches up from the log, which needs little memory. At 20,000 writes per second
-/// of 100 bytes each, a stalled observer reaches the limit in 17 seconds. By then, it has usually been disconnected for
-/// exceeding `syncLimit` anyway.
+/// Maximum size of the transactions buffered for observers, in bytes. Above this limit, the slowest observer is
+/// disconnected. After reconnecting, it catches up from the log on disk, which takes little memory.
+///
+/// A stalled observer usually exceeds `syncLimit` first: at 20,000 writes per second of 100 bytes each, the buffer
+/// takes 17 seconds to fill.
 const OBSERVER_BYTES_MAX: usize = 64 << 20;
 /// Maximum size of the proposals buffered for followers, in bytes. Above this limit, the slowest follower is
 /// disconnected.
 ///
-/// The value must exceed the limit on requests in flight (256 MiB, see `limits.rs`). When a follower that the quorum
-/// needs stalls, all those requests can pile up in its queue, and that alone must not get it disconnected.
+/// The value must exceed the limit on requests in flight (256 MiB, see `limits.rs`). If a stalled follower is needed
+/// for the quorum, nothing can commit, so all those requests pile up in its queue. A lower value would disconnect that
+/// follower and break the quorum.
 const FOLLOWER_BYTES_MAX: usize = 320 << 20;
-/// Maximum number of observers that the node thread writes to directly. Direct writes have the lowest latency, but cost
-/// about ten microseconds each. Any other observers are served by their own tasks, which can batch several packets into
-/// one write.
+/// Maximum number of observer sockets that the node thread writes to itself in one flush. Writing directly gives the
+/// lowest latency, but takes about ten microseconds per socket. The remaining sockets are left to their connections'
+/// tasks, which can batch several packets into one write.
 const OBSERVERS_SENT_AT_ONCE: usize = 3;
-/// How long an observer must go without forwarding a client request to count as passive, in milliseconds. If there are
-/// more than [`OBSERVERS_SENT_AT_ONCE`] observers, transactions for the passive ones are deferred.
-/// [`Learners::take_turns`] sends them later, to one observer at a time.
+/// An observer is considered passive if it has not forwarded a client request for this many milliseconds. When there
+/// are more than [`OBSERVERS_SENT_AT_ONCE`] observers, the passive ones do not get their transactions immediately.
+/// Instead, [`Learners::take_turns`] serves them round-robin.
 const PASSIVE_AFTER_MS: u64 = 1000;
-/// Maximum number of socket writes in one call to `Learners::take_turns`, which sends deferred transactions to
-/// observers. The target rate is one observer per millisecond, so with a value of 3, an otherwise idle node thread
-/// wakes every 3 ms and writes to three observers.
+/// Maximum number of observers that receive their deferred transactions in one call to `Learners::take_turns`.
+///
+/// Observers are served at an average rate of one per millisecond, so this is also how many milliseconds an idle node
+/// thread sleeps between calls.
 const TURNS_AT_ONCE: u64 = 3;
 
 /// The connections to all learners, and the packets that these connections share.
@@ -43,15 +46,15 @@ pub(super) struct Learners {
     broadcasts: Broadcasts,
     /// The learner that forwarded the most recent client request.
     last_requester: Option<LearnerId>,
-    /// The observer that was most recently sent its deferred transactions, and when. Observers are served round-robin,
-    /// so the next turn goes to an observer after this one.
+    /// The last observer to receive its deferred transactions, and when they were sent. The round-robin continues with
+    /// the next observer.
     last_turn: Option<(LearnerId, Millis)>,
     /// Whether any observer may still have deferred transactions waiting to be sent.
     has_turns: bool,
 }
 
-/// Two streams of encoded packets, one shared by all followers and one by all observers. A learner usually receives
-/// every packet in its stream, so a single entry in its send queue can refer to a long range of packets.
+/// Two streams of encoded packets: one for followers and one for observers. With separate streams, a learner rarely has
+/// to skip a packet, so a single entry in its send queue can cover many consecutive packets.
 #[derive(Default)]
 struct Broadcasts {
     /// PROPOSAL and COMMIT packets.
@@ -84,13 +87,13 @@ pub(super) enum SyncKind {
     Snapshot,
 }
 
-/// How urgently a learner's queued packets must be sent. The variants go from least to most urgent, and the most urgent
-/// packet queued since the last flush determines the value.
+/// How urgently a learner's queue must be flushed, as determined by the most urgent packet queued since the last flush.
+/// The variants are ordered from least to most urgent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum News {
     Nothing,
-    /// The packets may be sent later, by `take_turns`. The learner is an observer that has not forwarded a client
-    /// request recently, so none of its clients should be waiting for the packets.
+    /// The learner is an observer that has not forwarded a client request recently, so no client should be waiting for
+    /// its packets. Sending them is left to `take_turns`, which serves such observers round-robin.
     Deferred,
     /// The learner is an observer, and its queue holds nothing but INFORM packets. These are not urgent, because
     /// observers are never part of a quorum.
@@ -137,8 +140,8 @@ impl Broadcasts {
         }
     }
 
-    /// Adds a range of broadcast packets to a learner's send queue. Packets that are still in the stream's write buffer
-    /// are first sealed (made immutable), so that the connection can read them.
+    /// Adds a range of broadcast packets to a learner's send queue. First moves any newly encoded packets into the
+    /// shared buffer, because connections can send only from there.
     fn hand_over(&mut self, link: &Link, section: Section) {
         self.proposals.seal_for(&section);
         self.informs.seal_for(&section);
@@ -281,9 +284,11 @@ impl Learners {
         self.close_slowest(true, OBSERVER_BYTES_MAX);
     }
 
-    /// Sends deferred transactions to passive observers: those that have not forwarded a client request recently, and
-    /// so are not waiting for a result. Observers are served round-robin, one per millisecond. This costs at most 1,000
-    /// socket writes per second, however many observers there are.
+    /// Sends deferred transactions to passive observers. An observer is passive if it has not forwarded a client
+    /// request recently, and so is not waiting for a result.
+    ///
+    /// Observers are served round-robin, one per millisecond, which caps the cost at 1,000 socket writes per second
+    /// however many observers there are.
     pub(super) fn take_turns(&mut self, now: Millis) {
         let due = self.last_turn.map_or(TURNS_AT_ONCE, |(_, at)| now.since(at));
         let mut turns = due.min(TURNS_AT_ONCE);
@@ -295,8 +300,8 @@ impl Learners {
             if let Some(id) = next
                 && let Some(learner) = self.links.get_mut(&id)
             {
-                // `turns` is the number of socket writes still allowed in this call. Do not count a connection that is
-                // busy sending earlier packets, because flushing it only adds to its queue.
+                // Count this flush against the budget of socket writes, unless the connection is still sending earlier
+                // packets. In that case, flushing only queues the packets and does not write to the socket.
                 turns -= u64::from(!learner.link.is_sending());
                 learner.flush(&mut self.broadcasts);
                 self.last_turn = Some((id, now));
@@ -310,8 +315,8 @@ impl Learners {
         self.has_turns.then(|| last.plus(TURNS_AT_ONCE))
     }
 
-    /// Disconnects the slowest observers (if `is_observer`) or followers, one at a time, until the packets buffered for
-    /// that group use at most `bytes_max` bytes of memory.
+    /// Disconnects the slowest learners, one at a time, until the buffered packets take up at most `bytes_max` bytes.
+    /// Applies to observers if `is_observer` is true, and to followers otherwise.
     fn close_slowest(&mut self, is_observer: bool, bytes_max: usize) {
         let broadcast = self.broadcasts.stream(is_observer);
         while broadcast.held() > bytes_max {
@@ -449,8 +454,7 @@ mod tests {
         assert_eq!(sent(&learners), [1, 1, 1, 0, 0], "no time has passed");
         learners.take_turns(NOW.plus(1));
         assert_eq!(sent(&learners), [1, 1, 1, 2, 0]);
-        // With no further events, the remaining observers get their transactions only when the timer for deferred sends
-        // fires.
+        // If no more events arrive, a timer must ensure that the remaining observers get their deferred transactions.
         let mut rounds = Vec::new();
         while let Some(deadline) = learners.deadline() {
             learners.take_turns(deadline);

@@ -20,11 +20,11 @@ pub(super) struct Opened {
     pub(super) failures: Vec<io::Error>,
 }
 
-/// Opens a port on every address of these hosts, skipping the addresses in `already`. Must be called within a Tokio
-/// runtime.
+/// Listens on every address of the given hosts, except for those that are `already` bound. Must be called within a
+/// Tokio runtime.
 ///
-/// A host name may resolve to several IPv4 and IPv6 addresses. Other servers may use any of them, so all are bound. A
-/// non-local address is ignored as long as the name also has a local one.
+/// A host name may resolve to several IPv4 and IPv6 addresses. Other servers may use any of them, so all are bound. An
+/// address that does not belong to this machine is ignored, provided that the name also resolves to one that does.
 pub(super) fn open(places: &[Place], already: &[SocketAddr]) -> Opened {
     let mut opened = Opened {
         listeners: Vec::new(),
@@ -118,8 +118,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_is_bound_on_every_local_address_of_its_host_name() {
-        // `192.0.2.1` is reserved for documentation, so no machine can bind it. The test also lists one loopback
-        // address twice.
+        // The host name resolves to a duplicate address and to a non-local one, and neither may cause a failure.
+        // `192.0.2.1` is never local, because it is reserved for documentation.
         let nobodys = IpAddr::from([192, 0, 2, 1]);
         let place = place(&[LOOPBACK[0], nobodys, LOOPBACK[1], LOOPBACK[1]]);
         let port = place.0.port;

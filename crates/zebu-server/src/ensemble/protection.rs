@@ -40,10 +40,11 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 pub(crate) struct Protection {
     tls: Option<Arc<Tls>>,
     sasl: Option<Arc<Authentication>>,
-    /// Timeout for the TLS handshake and for SASL authentication when connecting to a leader (`initLimit` ticks). A
-    /// long timeout is needed because a new Java leader writes a full snapshot between opening its port and accepting
-    /// connections. The election port has no such delay, so it sets this field to `None` to get the usual short
-    /// timeouts.
+    /// Timeout for the TLS handshake and for SASL authentication when connecting to a leader. `None` on the election
+    /// port, which uses the usual short timeouts.
+    ///
+    /// This timeout is long (`initLimit` ticks) because a new Java leader writes a full snapshot between opening its
+    /// port and accepting connections.
     ///
     /// Source: `Learner.createSocket`, `Leader.lead`.
     pub(super) leader_answer_max: Option<Duration>,
@@ -84,8 +85,8 @@ impl Greeter {
         match tasks.join_next().await {
             Some(Ok(result)) => result,
             Some(Err(error)) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // This arm is never reached. It would mean that the handshake task was cancelled, but the task's runtime
-            // lives as long as `self`.
+            // Unreachable: the handshake task is cancelled only if its runtime shuts down, and that runtime lives as
+            // long as `self`.
             _ => std::future::pending().await,
         }
     }
@@ -110,9 +111,9 @@ impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
     pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
-            // A peer that got as far as a TLS handshake or a SASL exchange could be a real ZooKeeper server, so
-            // classify it as `Unknown`. The bytes in `received` would be misleading here, because the handshake has
-            // already consumed the start of the peer's data.
+            // A peer that started a TLS handshake or a SASL exchange could be a real ZooKeeper server, so classify it
+            // as `Unknown`. Such a peer cannot be classified by its first bytes, because the handshake has consumed
+            // them.
             Self::Tls(_) | Self::Slow(_) => CallerKind::Unknown,
             Self::Unauthenticated(Unauthenticated::Missing | Unauthenticated::Closed | Unauthenticated::Io(_)) => {
                 CallerKind::judge(received)
@@ -230,8 +231,7 @@ impl Protection {
         }
     }
 
-    /// Returns whether TLS or SASL is enabled. If so, other servers may refuse connections from this server because of
-    /// its certificate or password.
+    /// Returns whether TLS or SASL is enabled, and hence whether other servers might reject this server's credentials.
     pub(super) const fn is_on(&self) -> bool {
         self.tls.is_some() || self.sasl.is_some()
     }
@@ -268,15 +268,15 @@ impl Protection {
         }
     }
 
-    /// Checks that the peer's certificate names a host of server `sid`, which the peer claims to be. Depending on the
-    /// settings, a mismatch is an error or is only logged. If `sid` is not in the configuration, `hosts` is empty and
-    /// the certificate must contain the peer's IP address.
+    /// Checks the peer's claim to be server `sid`: its certificate must name one of that server's `hosts`.
     ///
-    /// Java ZooKeeper also accepts the name that DNS gives for the IP address (`ssl.quorum.allowReverseDnsLookup`).
-    /// zebu does not: an attacker who controls DNS could choose the accepted name.
+    /// If `sid` is not in the configuration, `hosts` is empty, and the certificate must contain the peer's IP address
+    /// instead. Unlike Java ZooKeeper (`ssl.quorum.allowReverseDnsLookup`), zebu never accepts a name found by reverse
+    /// DNS lookup, because an attacker who controls DNS could choose that name.
     ///
     /// # Errors
-    /// If the name does not match and the settings require a match. The caller must then close the connection.
+    /// If the name does not match and the settings require a match. The caller must then close the connection. If the
+    /// settings do not require a match, a mismatch is only logged.
     pub(super) fn check_name(
         &self,
         certificate: Option<&PeerCertificate>,
@@ -303,10 +303,11 @@ impl Protection {
         Ok(())
     }
 
-    /// Performs the TLS handshake on an outgoing connection to the server at `place`. Does nothing if TLS is disabled.
+    /// Performs the TLS handshake on an outgoing connection. Does nothing unless TLS is enabled for outgoing
+    /// connections.
     ///
     /// # Errors
-    /// If the TLS handshake fails. The error is [`io::ErrorKind::InvalidData`] if a retry would fail too.
+    /// If the TLS handshake fails. [`io::ErrorKind::InvalidData`] marks a permanent failure that is not worth retrying.
     pub(super) async fn connect(
         &self,
         socket: TcpStream,
@@ -334,8 +335,8 @@ fn kind(error: &TlsError) -> io::ErrorKind {
     }
 }
 
-/// Reads until it is clear whether the other end starts a TLS handshake. Returns `false` if the connection is closed
-/// before that.
+/// Reads the peer's first bytes, and returns whether they begin a TLS handshake. Returns `false` if the connection
+/// closes before enough bytes have arrived.
 async fn detect_tls(socket: &mut TcpStream, received: &mut Vec<u8>) -> io::Result<bool> {
     loop {
         if let Some(is_tls) = looks_like_tls(received) {

@@ -135,8 +135,8 @@ async fn caller_with_a_foreign_certificate_is_refused_with_the_cause() {
     assert!(refused.to_string().contains("certificate"), "{refused}");
 }
 
-/// A new Java leader opens its quorum port, but accepts no connections there until it has written a snapshot. Learners
-/// must therefore wait for up to `initLimit`. The election port has no such delay, so it keeps the usual timeouts.
+/// A learner must wait up to `initLimit` for the TLS handshake with its leader, because a new Java leader writes a
+/// snapshot between opening its quorum port and accepting connections. Election connections keep the usual timeouts.
 #[tokio::test]
 async fn a_leader_may_be_silent_for_as_long_as_the_init_limit() {
     let authority = Authority::new();
@@ -207,9 +207,10 @@ async fn certificate_that_does_not_name_its_server_is_logged_once_or_refused() {
     check(&strict, "zoo1").unwrap_err();
 }
 
-/// Returns settings with SASL enabled. `by_learners` sets `learnerRequireSasl`, which makes this server authenticate
-/// itself when it connects. `by_servers` sets `serverRequireSasl`, which makes it refuse unauthenticated peers.
-/// `password` is used in both directions.
+/// Returns settings with SASL enabled, using `password` for both outgoing and incoming connections.
+///
+/// - `by_learners`: whether this server authenticates itself when it connects (`learnerRequireSasl`).
+/// - `by_servers`: whether this server rejects unauthenticated peers (`serverRequireSasl`).
 pub(super) fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Protection {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jaas.conf");

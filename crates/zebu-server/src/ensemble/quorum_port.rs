@@ -108,8 +108,8 @@ impl Drop for Learner {
 }
 
 impl QuorumPort {
-    /// Starts listening for learners on the addresses in `places`. `number` identifies this listener; it is not a TCP
-    /// port number. Every event includes `number`, so that late events from a previous listener can be ignored.
+    /// Starts listening for learners on the given addresses. `number` is an id for this listener, not a TCP port
+    /// number. Every event is tagged with the id, so that late events from a previous listener can be ignored.
     pub(crate) fn open(
         runtime: &Handle,
         shared: &Arc<Shared>,
@@ -340,16 +340,16 @@ impl Learner {
         }
     }
 
-    /// Waits for the quorum port to close, then starts closing this learner's connection. Never returns, so that the
-    /// connection's task keeps running and sends the remaining data.
+    /// Waits for the quorum port to close, then starts closing this learner's connection. This function never returns,
+    /// because returning would end the connection's task before it has sent the remaining data.
     async fn close_with_port(&self, mut closed: watch::Receiver<()>) {
         let _ = closed.changed().await;
         self.link.close();
         std::future::pending().await
     }
 
-    /// Logs why a connection was closed, unless this server closed it. `received` holds the bytes that could not be
-    /// decoded, which show whether the peer was a learner at all.
+    /// Logs why a connection was closed, unless this server closed it. `received` holds any undecoded bytes, which are
+    /// used to tell learners from other programs, such as port probes.
     fn log_end(&self, why: io::Result<()>, received: &[u8]) {
         if self.link.is_over() {
             return;
@@ -412,8 +412,8 @@ impl Learner {
                         continue;
                     }
                     (LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }, _) => {
-                        // Store the sid before checking the certificate, so that the log contains the sid if the check
-                        // fails.
+                        // Record the learner's server id first, so that the id can be logged if its certificate is
+                        // rejected.
                         link.introduced(info.sid);
                         self.check_name(info.sid)?;
                     }
@@ -478,8 +478,8 @@ mod tests {
         })
     }
 
-    /// Closes a port and waits for its tasks to end. Call this before `Server::stop`. Otherwise, `Server::stop` would
-    /// time out waiting for these tasks, because it blocks the only thread that can run them.
+    /// Closes a port and waits for its tasks to end. Call this before `Server::stop`, which blocks the test's only
+    /// runtime thread. Any remaining tasks could not run then, and `Server::stop` would time out waiting for them.
     async fn close(open: watch::Sender<()>) {
         let port = QuorumPort { open };
         port.close();
@@ -502,9 +502,9 @@ mod tests {
         close(open).await;
     }
 
-    /// Commits may still be queued for a learner when the port is closed. For example, they are queued on TLS
-    /// connections because the node thread cannot write to those directly. The learner must receive every commit, even
-    /// if it is still sending packets of its own.
+    /// A learner must receive all commits that are still queued when the port closes, even if the learner keeps sending
+    /// packets. Commits can be left in the queue on a TLS connection, for example, because the node thread cannot write
+    /// to it directly.
     #[tokio::test]
     async fn a_learner_is_sent_everything_though_the_port_is_closed() {
         const LAST_BYTES: usize = 8 << 20;

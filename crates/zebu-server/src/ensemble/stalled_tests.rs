@@ -105,8 +105,8 @@ impl Voters {
     }
 }
 
-/// After losing its leader, a follower must skip any stale messages from that leader that are still queued. The
-/// disconnect event comes after them, so handling them all first would mean serving clients without a leader.
+/// A follower that has lost its leader must skip any stale messages from that leader. The disconnect event is queued
+/// after those messages, so the follower would otherwise keep serving clients until it had handled them all.
 #[test]
 fn backlog_from_a_lost_leader_is_discarded() {
     let voters = Voters::start(2);
@@ -141,8 +141,8 @@ fn backlog_from_a_lost_leader_is_discarded() {
     voters.stop();
 }
 
-/// A leader resumes after a pause. It first handles a write, and only then notices that it has lost its followers. The
-/// write is already in its log, so it must also be part of the history that this server reports in the next election.
+/// A leader that resumes after a pause may handle a write before noticing that it has lost its followers. That write
+/// goes into the leader's log, so it must also be part of the history that the server reports in the next election.
 #[test]
 fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
     let voters = Voters::start(2);
@@ -154,8 +154,8 @@ fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
     client.send(op::CREATE, &create("/last", b"", 0));
     let shared = &leader_of_now.shared;
     until("the write is in the queue", || shared.limits.outstanding() == 1);
-    // Request a second pause before the first one ends. The node thread then handles the write and pauses again within
-    // the same batch of events.
+    // Queue a second pause before ending the first, so that the node thread pauses again right after handling the
+    // write, within the same batch of events.
     let second_nap = nap(leader_of_now);
     drop(first_nap.end);
     second_nap.has_begun.recv().unwrap();

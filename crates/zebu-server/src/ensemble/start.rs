@@ -157,8 +157,8 @@ fn member_config(config: &Config) -> MemberConfig {
         observer_election_delay_ms: ensemble.observer_election_delay_ms,
         observer_reconnect_delay_ms: ensemble.observer_reconnect_delay_ms,
         unlogged_bytes_max: UNLOGGED_BYTES_MAX,
-        // Assume that this server has already been a member if its configuration has a version above 0. Only
-        // configurations committed by the ensemble have a version; those written by an operator do not.
+        // A nonzero version shows that the configuration was committed by the ensemble rather than written by an
+        // operator. In that case, assume that this server has been a member before.
         was_member: ensemble.membership.version > ConfigVersion::default(),
     }
 }
@@ -216,9 +216,8 @@ mod tests {
     use super::*;
     use crate::Server;
 
-    /// A failed start must not panic when `Server::start` is called from an async task. The risk is that the server
-    /// drops its own Tokio runtime, and Tokio normally panics if that happens inside a task. A failed start must also
-    /// unlock the data directory for the next attempt.
+    /// When `Server::start` fails, it drops the server's Tokio runtime. This must work inside an async task, where
+    /// dropping a runtime normally panics. The failed start must also unlock the data directory for the next attempt.
     #[tokio::test]
     async fn an_async_task_can_retry_starting_a_member_whose_election_port_is_in_use() {
         let dir = tempfile::tempdir().unwrap();

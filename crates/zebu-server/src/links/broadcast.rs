@@ -11,10 +11,10 @@ use zebu_proto::quorum::{LeaderMessage, PacketType};
 
 use super::packets::Packets;
 
-/// Target size of a chunk of shared packets, in bytes.
+/// Target size of a chunk of broadcast packets, in bytes.
 ///
-/// Chunks should not be too small, because a stalled connection stores one reference (a [`Section`]) per unsent chunk,
-/// and that overhead must be negligible. But they should stay far below a connection's limit on unsent bytes.
+/// A stalled connection queues one [`Section`] for each unsent chunk, so tiny chunks would waste memory on bookkeeping.
+/// On the other hand, a chunk should be much smaller than a connection's limit on unsent bytes.
 pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 
 /// Maximum number of separate buffers in a full chunk of packets. If there are more, they are merged into one.
@@ -24,11 +24,12 @@ const PARTS_KEPT_MAX: usize = 16;
 /// refers to it.
 pub(crate) struct Broadcast {
     chunk: Arc<Chunk>,
-    /// Buffer for newly encoded packets. Connections cannot send these packets until `seal` has moved them to the end
-    /// of `chunk`. The next field, `open_at`, is the current length of `chunk` in bytes.
+    /// Buffer for newly encoded packets. Connections cannot send them until `seal` has appended them to `chunk`, at
+    /// offset `open_at`.
     open: BytesMut,
     open_at: usize,
-    /// Type and zxid of the last packet. If another learner receives the same packet, the encoded bytes are reused.
+    /// Type and zxid of the most recently encoded packet. Used to avoid encoding that packet again for the next
+    /// learner.
     last: Option<(PacketType, Zxid)>,
     /// Position of the last packet in the chunk.
     last_range: Range<usize>,
@@ -98,9 +99,10 @@ impl Broadcast {
         self.last_range = start..self.open_at + self.open.len();
     }
 
-    /// Adds the most recently encoded packet to `section`, the contiguous range of packets pending for one learner. If
-    /// the packet does not directly follow that range in the same chunk, starts a new section and returns the old one.
-    /// Call [`Broadcast::seal_for`] before reading from a section.
+    /// Extends `section`, a learner's range of pending packets, to include the most recently encoded packet.
+    ///
+    /// A section must be contiguous and lie within one chunk. If the packet cannot be added for that reason, this
+    /// method starts a new section and returns the old one. Call [`Broadcast::seal_for`] before reading from a section.
     pub(crate) fn add_last_to(&self, section: &mut Option<Section>) -> Option<Section> {
         let (_, zxid) = self.last?;
         if let Some(section) = section
@@ -118,16 +120,15 @@ impl Broadcast {
         })
     }
 
-    /// Makes the packets in `section` ready to send. If any of them are still in the encoding buffer, moves that
-    /// buffer's contents to the shared chunk, where connections can read them. Does nothing if `section` belongs to
-    /// another `Broadcast`.
+    /// Makes the packets in `section` available for connections to send, by appending any newly encoded packets to the
+    /// current chunk. Does nothing if the section is already available or belongs to another `Broadcast`.
     pub(crate) fn seal_for(&mut self, section: &Section) {
         if Arc::ptr_eq(&section.chunk, &self.chunk) && section.range.end > self.open_at {
             self.seal();
         }
     }
 
-    /// Moves all newly encoded packets from the private buffer to the shared one, so that connections can send them.
+    /// Appends all newly encoded packets to the current chunk, which makes them available for connections to send.
     fn seal(&mut self) {
         if self.open.is_empty() {
             return;
@@ -147,9 +148,10 @@ impl Chunk {
         })
     }
 
-    /// Saves memory by merging this chunk's many small buffers into one. Called when the chunk is full. Each flush adds
-    /// a buffer, and under steady load the overhead of these buffers adds about a third to the chunk's size. This
-    /// matters because a stalled connection can keep the chunk in memory for a long time.
+    /// Merges a full chunk's many small buffers into one, to save memory.
+    ///
+    /// Every flush adds a buffer to the chunk. Under steady load, the per-buffer overhead makes the chunk about a third
+    /// larger, and a stalled connection could hold on to that extra memory for a long time.
     fn compact(&self) {
         let mut parts = self.parts.lock();
         if parts.len() > PARTS_KEPT_MAX {

@@ -31,8 +31,8 @@ pub(crate) enum PeerEvent {
     },
     /// A learner's connection has closed.
     LearnerLost { id: LearnerId },
-    /// A batch of transactions has been read from the log for a learner that is catching up. `part` holds the batch. It
-    /// is `None` if the log no longer contains those transactions, or if the whole tree must be sent instead.
+    /// The result of reading a batch of transactions from the log for a learner that is catching up. `part` is `None`
+    /// if the log no longer contains those transactions, or if the whole tree must be sent instead.
     LogRead { id: LearnerId, part: Option<LogPart> },
     /// This server has connected to its leader or, as an observer, to a follower.
     LeaderConnected { connection: u64, sid: Sid, link: Arc<Link> },

@@ -25,11 +25,11 @@ use crate::applied::Applied;
 use crate::clock;
 use crate::stats::LearnerQueue;
 
-/// Maximum number of unsent bytes per connection. Must exceed 256 MiB, because a learner forwards all of its clients'
-/// writes over one connection, and those writes can total that much (see `limits.rs`).
+/// Maximum number of unsent bytes per connection. Must exceed the 256 MiB limit on requests in flight (see
+/// `limits.rs`), because a learner may forward all of those requests over its one connection to the leader.
 ///
-/// The limit is checked only when a packet is queued for this connection alone. Packets that are broadcast to several
-/// connections are queued without a check, but they still count toward the total.
+/// Packets that are broadcast to several connections count toward this limit, but are never rejected. The limit is
+/// enforced only when queuing a packet for a single connection.
 const UNSENT_BYTES_MAX: usize = 320 << 20;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
@@ -156,9 +156,9 @@ impl Unhandled {
         self.link.sid()
     }
 
-    /// Returns whether these received messages are stale: the connection is closed, and they arrived more than
-    /// `patience` ago. Skipping stale messages lets the node thread notice the disconnect without first working through
-    /// its backlog.
+    /// Returns whether these messages are stale, meaning that their connection is closed and they are older than the
+    /// given duration. The node thread skips stale messages, so that it can react to the disconnect without first
+    /// working through its backlog.
     pub(crate) fn is_outdated(&self, patience: Duration) -> bool {
         self.read.elapsed() > patience && self.link.queue.lock().is_closed
     }
@@ -438,8 +438,8 @@ impl Link {
         self.over.notify_one();
     }
 
-    /// Waits until the connection must be dropped, whether or not all data has been sent: [`CLOSING_MAX`] after a
-    /// graceful [`Link::close`] or, on a TLS connection, immediately after a forced close (`abandon`).
+    /// Returns when it is time to drop the connection, even if data is still unsent. After [`Link::close`], there is a
+    /// grace period of [`CLOSING_MAX`]. After `abandon` on a TLS connection, there is no grace period.
     pub(crate) async fn overdue(&self) {
         let closing = async {
             self.over.notified().await;

@@ -57,8 +57,9 @@ impl Names {
         }
     }
 
-    /// Resolves host names. Waits up to `REFRESH_TIMEOUT` for the lookups to finish. If no address is known by then,
-    /// waits up to `limit` longer. Unfinished lookups continue in the background, and later calls use their results.
+    /// Resolves host names, waiting up to `REFRESH_TIMEOUT` for the lookups to finish. If no address is known by then,
+    /// the wait is extended by `limit`. Unfinished lookups continue in the background, and later calls use their
+    /// results.
     pub(crate) async fn find(self: &Arc<Self>, places: &[HostPort], limit: Duration) -> Vec<Place> {
         let mut known = self.known.subscribe();
         let hosts = || places.iter().filter(|place| literal(place).is_none());

@@ -40,18 +40,19 @@ impl Transport {
     /// If the other end has aborted the TLS connection.
     pub(crate) async fn finish(self) -> io::Result<()> {
         match self {
-            // With plain TCP, there is no need to wait for the peer to close its end. Our last message could be lost
-            // only if unread input made the kernel reset the connection. There is no unread input, because the peer
-            // sends nothing until that message arrives.
+            // A plain TCP socket can be closed right away. Closing would put our last message at risk only if the
+            // socket had unread input, which makes the kernel reset the connection. There is no such input here,
+            // because the peer sends nothing until it has received that message.
             Self::Plain(_) => Ok(()),
             Self::Tls(stream) => finish(*stream).await,
         }
     }
 }
 
-/// Closes a stream after the last message and waits for the peer to close it too. Without this wait, the message could
-/// be lost, because closing a socket with unread data makes the kernel reset the connection. On a TLS connection, that
-/// unread data may be a TLS protocol message.
+/// Closes a stream after the last message, and keeps reading until the peer closes it too.
+///
+/// Closing a socket with unread data makes the kernel reset the connection, which could lose the last message. With
+/// TLS, even an idle peer may have sent data, because the TLS layer has messages of its own.
 ///
 /// # Errors
 /// If the other end has sent invalid data or a TLS alert.

@@ -1,5 +1,5 @@
-//! The metric names that exporters use for Java ZooKeeper's JMX beans. Kafka and Grafana Cloud dashboards expect these
-//! names.
+//! Reports metrics under the names that JMX exporters give to Java ZooKeeper's beans. Kafka and Grafana Cloud
+//! dashboards expect these names.
 //!
 //! Source: `ZooKeeperServerMXBean`, `DataTreeMXBean`, `QuorumMXBean`, with the rules of the JMX exporter for
 //! Prometheus.

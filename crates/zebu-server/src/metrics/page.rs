@@ -93,8 +93,8 @@ impl Page<'_> {
         });
     }
 
-    /// Returns the three quantiles to report for a detailed summary, as indexes into [`SHARES`]. They depend on which
-    /// ZooKeeper release the page imitates: 3.9 reports 0.5, 0.9 and 0.99, whereas 3.10 reports 0.5, 0.95 and 0.99.
+    /// Returns the three quantiles to report for a detailed summary, as indexes into the [`SHARES`] array. The choice
+    /// follows the configured ZooKeeper release: p50, p90 and p99 for 3.9, or p50, p95 and p99 for 3.10.
     const fn shares(&self) -> [usize; 3] {
         match self.wanted.names {
             MetricNames::Release39 => [0, 1, 3],
@@ -167,9 +167,11 @@ impl Samples<'_> {
         let _ = writeln!(self.text, "{end} {value}");
     }
 
-    /// Adds a summary's quantiles, sum and count. `shares` selects the quantiles to report, as indexes into [`SHARES`],
-    /// the list of available quantiles. As in Java, quantiles cover only the last few minutes, and are `NaN` if nothing
-    /// was measured in that time. The sum and count are cumulative.
+    /// Adds a summary's quantiles, sum and count. The quantiles to report are given as indexes into the [`SHARES`]
+    /// array.
+    ///
+    /// As in Java ZooKeeper, the sum and count are cumulative, but the quantiles cover only the last few minutes. A
+    /// quantile is `NaN` if nothing was measured in that time.
     fn figures(&mut self, figures: &Figures, shares: &[usize], label: Option<&str>) {
         let reading = &figures.reading;
         let labels: Vec<Label<'_>> = label.map(|label| (KEY, label)).into_iter().collect();

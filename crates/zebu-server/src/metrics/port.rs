@@ -194,8 +194,8 @@ impl Metrics {
     }
 }
 
-/// Returns whether the given request header lists `what` as acceptable. Quality values are ignored, because no
-/// collector uses `q=0` to exclude a format.
+/// Returns whether a request header such as `Accept` lists the given format. Quality values (`q=`) are ignored, because
+/// no metrics collector uses `q=0` to exclude a format.
 fn accepts(headers: &HeaderMap, name: header::HeaderName, what: &str) -> bool {
     let lists = headers
         .get_all(name)

@@ -102,8 +102,8 @@ fn limit(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
-/// Adds the process metrics to the Prometheus page. Alert rules for Java servers use JVM heap metrics, so this
-/// process's memory is also reported under those names.
+/// Adds the process metrics to the Prometheus page. Memory usage is also reported under the JVM heap metric names, so
+/// that alert rules written for Java ZooKeeper keep working.
 pub(super) fn add(process: &Process, page: &mut Page<'_>, has_new_names: bool) {
     let (used, max) = match has_new_names {
         true => ("jvm_memory_used_bytes", "jvm_memory_max_bytes"),

@@ -14,8 +14,8 @@ use super::{beans, process};
 use crate::config::MetricNames;
 use crate::shared::Shared;
 
-/// Metrics that `mntr` reports but the Prometheus page omits. They are in milliseconds or microseconds, whereas the
-/// Prometheus convention is seconds. The page has a histogram in place of `node_step_time_us`.
+/// Metrics that appear in `mntr` but not on the Prometheus page, because Prometheus expects times in seconds. The page
+/// reports `node_step_time_us` as a histogram instead.
 const ONLY_IN_MNTR: [&str; 2] = ["clock_ms", "node_step_time_us"];
 
 /// Renders the Prometheus page.

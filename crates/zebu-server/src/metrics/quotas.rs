@@ -18,8 +18,8 @@ const NODES_MAX: usize = 20_000;
 /// Maximum number of top-level nodes to report.
 const NAMES_MAX: usize = 100;
 
-/// The sums of the limits and usage of all quotas under one top-level node. An unset limit is stored as −1, and that −1
-/// is added to the sum, as in Java ZooKeeper.
+/// Quota limits and usage, summed over all quotas under one top-level node. As in Java ZooKeeper, an unset limit
+/// contributes −1 to the sum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Quota {
     pub(super) count_limit: i64,

@@ -11,7 +11,7 @@ use crate::links::leader_stats::{LeaderStats, Sizes};
 use crate::shared::{ServerRole, Shared};
 use crate::stats::{Distribution, Reading, ServerStats};
 
-/// The quantiles that [`Figures`] contains, as fractions between 0 and 1.
+/// The quantiles that are computed for a summary metric, from the median to the 99.9th percentile.
 pub(crate) const SHARES: [f64; 5] = [0.5, 0.9, 0.95, 0.99, 0.999];
 
 /// A point-in-time view of a server's state. Locks are held only while the view is being built.
@@ -39,8 +39,8 @@ impl<'a> View<'a> {
         let (nodes, data_bytes, ephemerals) = {
             let replica = shared.replica.read();
             let tree = replica.tree();
-            // Java ZooKeeper stores the root under two names, the empty string and `/`, so count one extra node and one
-            // extra byte.
+            // Add one node and one byte to match Java ZooKeeper, which counts the root twice: as the empty string and
+            // as `/`.
             (tree.node_count() + 1, tree.data_bytes() + 1, tree.ephemeral_count())
         };
         let (watches, fired) = {
@@ -79,11 +79,11 @@ impl<'a> View<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Figures {
     pub(super) reading: Reading,
-    /// The quantiles listed in [`SHARES`], computed from all values since the last reset. `None` if only the count,
-    /// sum, minimum and maximum are known.
+    /// One value for each quantile in the [`SHARES`] array, computed from all measurements since the last reset. `None`
+    /// if only the count, sum, minimum and maximum are tracked.
     pub(super) quantiles: Option<[u64; SHARES.len()]>,
-    /// The quantiles listed in [`SHARES`], computed from the values of the last few minutes. `None` if they are
-    /// unknown, or if there were no values.
+    /// Like `quantiles`, but covering only the last few minutes. `None` if quantiles are not tracked, or if nothing was
+    /// measured in that time.
     pub(super) recent_quantiles: Option<[u64; SHARES.len()]>,
 }
 
@@ -157,8 +157,9 @@ impl Histogram {
         Self::new(distribution, 4, 24, 1e6)
     }
 
-    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`, in the unit of
-    /// `distribution`. `per_second` converts that unit to seconds: for example, it is 1000 for milliseconds.
+    /// Creates a histogram whose bucket bounds are the powers of two from 2^`first` to 2^`last`. The bounds are given
+    /// in the same time unit as `distribution`, and `per_second` is the number of those units in a second (1000 for
+    /// milliseconds).
     fn new(distribution: &Distribution, first: u32, last: u32, per_second: f64) -> Self {
         let counts = distribution.below_powers(first, last);
         let reading = distribution.read();

@@ -17,7 +17,7 @@ mod txns;
 
 /// Sampling interval for learners' acknowledgement latency, in transactions. Source: `leader.ackLoggingFrequency`.
 const ACK_INTERVAL: u64 = 1000;
-/// Maximum number of learners whose acknowledgements are measured.
+/// Maximum number of learners for which acknowledgement latency is tracked.
 const LEARNERS_MAX: usize = 64;
 
 /// A transaction sampled to measure how long each learner takes to acknowledge it.
@@ -28,9 +28,9 @@ struct Marked {
     acknowledged: Vec<i64>,
 }
 
-/// Measures how long requests and transactions wait. Reading the clock for every request would be costly, so the start
-/// time of the node thread's current batch of events serves as the current time. The measurements are published to
-/// [`ServerStats`] at most once per millisecond.
+/// Measures how long requests and transactions wait. To avoid reading the clock for every request, all events in a
+/// batch use the time at which the node thread started that batch. The measurements are published to [`ServerStats`] at
+/// most once per millisecond.
 pub(crate) struct NodeTimes {
     /// Start time of the current step.
     began: Now,
@@ -89,8 +89,8 @@ impl NodeTimes {
         self.began = now;
     }
 
-    /// Updates the measurements for an event that the node thread has taken from its queue. Call this before the event
-    /// is handled.
+    /// Records latency statistics for a dequeued event, such as how long its requests waited in the node thread's
+    /// queue. Call this before the event is handled.
     pub(crate) fn event(&mut self, stats: &ServerStats, event: &NodeEvent) {
         match event {
             NodeEvent::Requests(requests) => {
@@ -125,8 +125,8 @@ impl NodeTimes {
         }
     }
 
-    /// If a learner has acknowledged the transaction that was sampled for timing, records the time since that
-    /// transaction was prepared.
+    /// Records a learner's acknowledgement latency if `messages` acknowledges the sampled transaction. The latency is
+    /// measured from when that transaction was prepared.
     fn receive_from_learner(&mut self, stats: &ServerStats, sid: i64, messages: &[LearnerMessage<bytes::Bytes>]) {
         let Some(marked) = &mut self.marked else { return };
         let has_logged = messages
@@ -163,7 +163,7 @@ impl NodeTimes {
         });
     }
 
-    /// Updates the measurements for an ensemble event.
+    /// Records latency statistics for an ensemble event, such as a proposal, a commit or a role change.
     pub(crate) fn member_event(&mut self, stats: &ServerStats, event: &Event<'_>) {
         let Now { mono, wall } = self.began;
         match event {
@@ -212,9 +212,8 @@ impl NodeTimes {
         }
     }
 
-    /// Records that a batch of transactions is about to be written to the log. On a standalone server, this is also
-    /// where tracking of the transactions starts. In an ensemble, it starts earlier, when they are proposed or
-    /// received.
+    /// Records that a batch of transactions is about to be written to the log. A standalone server starts timing the
+    /// transactions here. An ensemble member has been timing them since they were proposed or received.
     pub(crate) fn log_begins(&mut self, stats: &ServerStats, batch: &LogBatch, is_distributed: bool) {
         if !is_distributed {
             self.txns.add(batch.records(), None, |_| {});

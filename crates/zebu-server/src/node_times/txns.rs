@@ -42,7 +42,7 @@ pub(super) struct Portion {
 #[derive(Default)]
 pub(super) struct TxnsInFlight {
     portions: VecDeque<Portion>,
-    /// Total number of entries removed from the front of `portions` so far.
+    /// Total number of transaction batches removed from the front of the queue so far.
     removed: usize,
     /// For each `Stage`, the total number of transaction batches that have reached it. Batches that have since been
     /// removed from the queue still count.
@@ -50,10 +50,11 @@ pub(super) struct TxnsInFlight {
 }
 
 impl TxnsInFlight {
-    /// Starts timing `txns`, which must be newer than all transactions added so far. Transactions with about the same
-    /// timestamp are timed together, as one batch. Calls `measure` for each new batch, so that the caller can record
-    /// its latency. `arrived` is when this server received the transactions from the leader, or `None` if it created
-    /// them itself.
+    /// Starts timing `txns`, which must be newer than all transactions added so far. `arrived` is when they were
+    /// received from the leader, or `None` if this server created them.
+    ///
+    /// Transactions with about the same timestamp are grouped into a batch and timed together. `measure` is called for
+    /// each new batch, so that the caller can record the batch's latency.
     pub(super) fn add<'t>(
         &mut self,
         txns: impl Iterator<Item = (Zxid, &'t [u8])>,
@@ -87,8 +88,8 @@ impl TxnsInFlight {
         }
     }
 
-    /// Records that all transactions up to `last` have reached a stage. Calls `measure` for those reaching it for the
-    /// first time.
+    /// Records that all transactions up to `last` have reached `stage`. Calls `measure` for each batch of transactions
+    /// that had not reached the stage before.
     pub(super) fn reach(&mut self, stage: Stage, last: Zxid, mut measure: impl FnMut(&Portion)) {
         let mut at = self.reached[stage as usize].max(self.removed);
         while let Some(portion) = self.portions.get(at - self.removed)

@@ -14,8 +14,8 @@ use crate::conn::Conn;
 use crate::java_text::Host;
 use crate::shared::Shared;
 
-/// Delay before a client learns that its SASL login has failed. The Python client kazoo needs this delay: if the error
-/// arrives before kazoo's `start` method has noticed the connection, kazoo reports a timeout instead.
+/// Delay before replying to a failed SASL login. This is a workaround for the Python client kazoo, which misreports the
+/// failure as a timeout if the reply arrives before its `start` method has noticed the connection.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// The state of a client's SASL login.

@@ -47,7 +47,7 @@ impl Turn<'_> {
         (used, flow)
     }
 
-    /// Refuses a request that has waited too long. To keep replies in order, the refusal is postponed until all earlier
+    /// Rejects a request that has waited too long. To keep replies in order, the error is sent only after all earlier
     /// requests have been answered.
     fn refuse_late(&mut self, frame: &RequestFrame<'_>, waited_ms: u64) -> Handled {
         self.submit();
@@ -88,7 +88,7 @@ impl Turn<'_> {
     }
 }
 
-/// Returns whether the server may refuse this kind of request when it has waited too long. Pings, session closes and
+/// Returns whether this kind of request may be rejected for having waited too long. Ping, `closeSession` and
 /// authentication requests are exempt, because Java ZooKeeper never throttles them. Source: `Request.isThrottlable`.
 fn is_throttlable(op: i32) -> bool {
     ![OpCode::Ping, OpCode::CloseSession, OpCode::Auth, OpCode::Sasl]

@@ -27,13 +27,12 @@ mod steps;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
-/// Changes are sent to the node thread in batches, called steps. The restore pauses while more than `STEPS_AHEAD` steps
-/// are unfinished. A step is full once it has `STEP_CHANGES` changes, which the node thread handles in a few
-/// milliseconds.
+/// A restore sends its changes to the node thread in batches, and pauses while more than this many batches are
+/// unfinished. A batch is full at `STEP_CHANGES` changes, which take the node thread a few milliseconds.
 const STEPS_AHEAD: usize = 4;
 const STEP_CHANGES: usize = 256;
-/// A batch of changes is full once it contains this many bytes of node data. This keeps the data in flight far below
-/// the backlog at which a leader disconnects its followers.
+/// A batch of changes is full once it contains this many bytes of node data. Batches are kept small because a leader
+/// disconnects any follower that has too much data queued for it.
 const STEP_BYTES: usize = 1 << 20;
 /// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes expired during the
 /// previous attempt.
@@ -103,8 +102,8 @@ pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) 
     } else {
         let replaced = work.replace();
         work.in_flight.clear();
-        // `RestoreStep::End` unblocks client writes. It fails only if the server's role has changed. A role change also
-        // unblocks the writes, so ignore the error.
+        // Unblock client writes. An error can be ignored: it means that the server's role has changed, which unblocks
+        // the writes anyway.
         let _ = work.submit(RestoreStep::End).and_then(|()| work.finish());
         replaced?;
     }

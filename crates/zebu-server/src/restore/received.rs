@@ -20,12 +20,14 @@ use crate::shared::Shared;
 const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
 const VERSION_DIR: &str = "version-2";
-/// Placeholder zxid for the received snapshot's file name. The real zxid is not needed, because there is no transaction
-/// log to replay. Zero is used because the storage layer skips an incomplete snapshot with zxid 0 instead of failing.
-/// This lets `load` report an incomplete file with its own error message.
+/// Placeholder zxid in the received snapshot's file name. The real zxid is not needed, because there is no transaction
+/// log to replay.
+///
+/// The storage layer treats zxid 0 specially: if such a snapshot is incomplete, it is skipped without an error. `load`
+/// can then report the incomplete file with its own error message.
 const ZXID: Zxid = Zxid::ZERO;
-/// Free disk space required before each chunk of a received snapshot is written, in bytes. Space that the server keeps
-/// in reserve does not count as free.
+/// Each chunk of a received snapshot is written only if at least this many bytes are free on the disk, in addition to
+/// the space that the server keeps in reserve.
 const PORTION_BYTES: u64 = 1 << 20;
 
 /// Receives a snapshot and returns its tree. The sender passes each chunk through the `portions` channel, and sends
@@ -74,7 +76,7 @@ fn suffix(start: &[u8]) -> Result<&'static str, RestoreError> {
     }
 }
 
-/// Loads the `length`-byte snapshot from `folder`.
+/// Loads the snapshot in `folder`. `length` is its size in bytes.
 fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreError> {
     let options = StoreOptions {
         record_bytes_max: shared.store.options().record_bytes_max,

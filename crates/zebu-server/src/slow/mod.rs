@@ -45,8 +45,8 @@ pub(crate) struct SlowRequests {
     count: u64,
 }
 
-/// The times at which transactions reached one processing stage, such as being logged. Transactions reach a stage in
-/// order, so only the last zxid in each millisecond is stored.
+/// The times at which transactions reached one processing stage, such as being logged. Transactions reach the stage in
+/// zxid order, so one entry per millisecond is enough: it holds the highest zxid at that time.
 #[derive(Default)]
 struct Marks(VecDeque<(Zxid, Millis)>);
 
@@ -139,9 +139,11 @@ impl SlowRequests {
         self.applied = zxid;
     }
 
-    /// Adds an answered request to the next report if it was slow, or if it is sampled for export to OpenTelemetry.
-    /// `client` returns the client's session and address. `txn` is the request's transaction if it is a write. `now` is
-    /// when this server began applying the current batch of transactions.
+    /// Checks whether a completed request was slow or is sampled for OpenTelemetry, and if so, saves it for reporting.
+    ///
+    /// - `client` returns the client's session id and address.
+    /// - `txn` is the request's transaction, if the request is a write.
+    /// - `now` is when this server began applying the current batch of transactions.
     pub(crate) fn observe(
         &mut self,
         client: impl FnOnce() -> (SessionId, SocketAddr),
@@ -155,8 +157,8 @@ impl SlowRequests {
         }
     }
 
-    /// Counts a request toward the sampling interval. Returns whether this request is the sample to export to
-    /// OpenTelemetry.
+    /// Returns whether to sample the current request for export to OpenTelemetry. One in every `sample_rate` calls
+    /// returns `true`.
     const fn draw_sample(&mut self) -> bool {
         self.until_sample -= 1;
         let is_sampled = self.until_sample == 0;
@@ -203,8 +205,8 @@ impl SlowRequests {
     fn stages(&self, answered: &Answered, is_write: bool, now: Millis) -> Stages {
         let taken = answered.taken.max(answered.received).min(now);
         let time_of = |marks: &Marks| marks.time_of(answered.zxid).filter(|_| is_write);
-        // A `sync` request has no transaction to prepare or log. All the time after it was dequeued therefore counts as
-        // waiting for the quorum.
+        // A `sync` request has no transaction to prepare or log, so treat it as waiting for the quorum from the moment
+        // it was dequeued.
         let prepared = time_of(&self.prepared).map_or(taken, |time| time.clamp(taken, now));
         // There might be no timestamp for the log write yet. A quorum of other servers can commit a transaction before
         // this server has logged it.

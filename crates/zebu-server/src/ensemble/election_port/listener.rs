@@ -119,8 +119,8 @@ enum Refusal {
 }
 
 impl Refusal {
-    /// Guesses who opened the refused connection: for example, a port probe, an HTTP client or a server. `received`
-    /// contains the bytes that could not be decoded.
+    /// Guesses what kind of program opened the rejected connection, such as a port probe, an HTTP client or a server.
+    /// `received` contains the bytes that could not be decoded.
     fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
             // Do not log a connection that breaks during authentication; treat it like a port probe. The other server
@@ -238,7 +238,7 @@ async fn read_initial_message(transport: &mut Transport, received: &mut Vec<u8>)
             received.drain(..taken);
             return Ok(message);
         }
-        // This loop terminates, because decoding fails once the message is too long.
+        // The peer cannot make `received` grow forever, because `decode` rejects a message that is too long.
         if transport.read_buf(received).await? == 0 {
             return Err(Refusal::Truncated(received.len()));
         }

@@ -145,9 +145,9 @@ impl ElectionPort {
 
     /// Moves the election port to new addresses in the background, retrying any that cannot be bound.
     ///
-    /// The server closes the old addresses and advertises the new ones as soon as one bind succeeds or fails with
-    /// "address in use". Without the second condition, two servers that swap addresses would wait for each other
-    /// forever.
+    /// As soon as one new address is bound, the server closes the old addresses and advertises the new ones. It also
+    /// switches over if a new address is already in use. Otherwise, two servers that are swapping addresses would each
+    /// wait forever for the other to release its address.
     ///
     /// # Errors
     /// If the addresses do not fit in an initial message. The port then stays open on the old addresses.
@@ -262,9 +262,11 @@ impl Inner {
         }
     }
 
-    /// Makes one attempt to move the election port to new addresses. Returns an error for each address that could not
-    /// be bound. The old addresses are closed once a new one is bound. They are also closed if another socket occupies
-    /// a new address, so that two servers can swap addresses.
+    /// Makes one attempt to move the election port to new addresses, and returns the errors for those that could not be
+    /// bound.
+    ///
+    /// Closes the old addresses once a new one is bound. Also closes them if a new address is in use, because the
+    /// server using it may in turn be waiting for one of the old addresses.
     fn move_own(
         self: &Arc<Self>,
         addresses: &[HostPort],
@@ -282,9 +284,9 @@ impl Inner {
         }
         let wanted: Vec<&SocketAddr> = found.iter().flat_map(|(_, found)| found).flatten().collect();
         let is_wanted = |open: &Open| wanted.iter().any(|wanted| listening::covers(&open.address, wanted));
-        // Keep the old addresses open until a new one is bound, so that other servers can always connect. The exception
-        // is when binding fails with "address in use". Another server may be swapping addresses with this one, and each
-        // would wait forever for the other to let go. Java ZooKeeper always closes the old addresses first.
+        // Unlike Java ZooKeeper, keep the old addresses open until a new one is bound, so that this server stays
+        // reachable. But if a new address is in use, close the old ones anyway. Otherwise, two servers that are
+        // swapping addresses would each wait forever for the other to release its address.
         let is_in_use = |error: &io::Error| error.kind() == io::ErrorKind::AddrInUse;
         if own.open.iter().any(is_wanted) || opened.failures.iter().any(is_in_use) {
             own.open.retain(is_wanted);

@@ -26,9 +26,8 @@ pub(super) const STRANGERS_MAX: usize = 32;
 /// Maximum number of election messages from one peer that may be waiting to be handled. At this limit, the server stops
 /// reading from that peer.
 pub(super) const UNHANDLED_MAX: usize = 8;
-/// Number of consecutive malformed messages after which the connection is closed. Java ZooKeeper tolerates any number.
-/// Closing the connection at the first malformed message would be pointless, because the peer resends that message when
-/// it reconnects.
+/// Number of consecutive malformed messages after which the connection is closed. A limit of one would not help,
+/// because the peer would just reconnect and resend the same message. Java ZooKeeper has no limit.
 const MALFORMED_MAX: u32 = 8;
 /// Minimum time between connection attempts, even if an event such as a new vote calls for an immediate attempt.
 const DIAL_INTERVAL_MIN: Duration = Duration::from_millis(20);
@@ -38,9 +37,9 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// How long to wait for a peer with a larger server id to connect back, after this server has contacted it.
 const CALL_BACK_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long to wait before reconnecting after a peer with a larger server id closes the connection. Such a peer usually
-/// opens a new connection immediately. If this server connected at the same time, the peer would drop that new
-/// connection, and this could repeat forever.
+/// How long to wait for a peer with a larger server id to reconnect after it has closed the connection. Such a peer
+/// usually reconnects immediately. If this server contacted it at the same time, the peer would close its new
+/// connection and reconnect again, possibly in an endless cycle.
 const CALL_BACK_GRACE: Duration = Duration::from_millis(100);
 /// A connection that closes sooner than this counts as a failed attempt, unless an election message was received on it.
 const WORTHWHILE: Duration = Duration::from_secs(1);
@@ -89,15 +88,15 @@ pub(super) struct PeerTask {
     /// Deadline for a peer with a larger server id to connect back to this server. `None` if no such connection is
     /// expected.
     is_called_until: Option<Instant>,
-    /// Until this time, this server lets a peer with a larger server id reconnect first, so that their connections do
-    /// not collide (see [`CALL_BACK_GRACE`]).
+    /// End of the grace period in which this server waits for a peer with a larger server id to reconnect. Waiting
+    /// keeps the two servers from connecting to each other at the same time (see [`CALL_BACK_GRACE`]).
     is_calling_back_until: Option<Instant>,
     /// When the latest connection attempt started.
     dialled_at: Option<Instant>,
     /// When the next connection attempt is due. An event such as a new vote may trigger it sooner.
     retry_at: Instant,
-    /// Number of consecutive failed connection attempts. An attempt also counts as failed if the connection closes
-    /// within a second ([`WORTHWHILE`]) without delivering an election message.
+    /// Number of consecutive failed connection attempts. This includes connections that closed within a second without
+    /// delivering an election message (see [`WORTHWHILE`]).
     failures: u32,
     /// When the last working connection to the peer was lost; initially, the task's start time. If the peer stays
     /// unreachable for too long, a warning is logged and this field is cleared so that the warning is not repeated.
@@ -198,7 +197,7 @@ impl PeerTask {
         }
     }
 
-    /// Returns when to connect to the peer; `None` if there is nothing to send.
+    /// Returns the time of the next attempt to connect to the peer, or `None` if there is no reason to connect.
     fn dial_at(&self) -> Option<Instant> {
         let soonest = self.dialled_at.map_or_else(Instant::now, |at| at + DIAL_INTERVAL_MIN);
         if self.call_back.is_some() {
@@ -242,9 +241,8 @@ impl PeerTask {
         };
         let greeted = match connected {
             Ok(dialled) => {
-                // The peer accepted our connection, so it is running and may be about to connect to us. Wait briefly
-                // for its connection before sending our initial message, which would make the peer drop that
-                // connection.
+                // The peer is running, and may be reconnecting to us right now. Our initial message would make it drop
+                // the connection it is opening, so first wait briefly to see whether that connection arrives.
                 if let Some(until) = self.is_calling_back_until.take() {
                     tokio::select! {
                         biased;
@@ -301,8 +299,8 @@ impl PeerTask {
         let written = tokio::time::timeout(port.connect_timeout(), writing).await;
         let written = written.map_err(|_| "timed out sending the initial message".to_owned())?;
         written.map_err(|error| format!("{address}: {error}"))?;
-        // Authenticate the peer against its configured host name, if it has one. Avoid the host name that we connected
-        // to: it may come from the peer's own initial message, so it cannot be trusted.
+        // Authenticate the peer against its configured host name, if it has one. The host name used for connecting is
+        // only a fallback, because the peer may have supplied that name itself in its initial message.
         let configured = port.configured_addresses(self.sid);
         let host = &configured.first().unwrap_or(&place).host;
         let mut received = Vec::new();

@@ -396,8 +396,8 @@ async fn a_server_with_a_higher_id_is_contacted_and_connects_back() {
     server.port.send(Sid(2), frame(2));
     reads(&mut second, &frame(2)).await;
 
-    // When the connection is lost, the server under test reconnects. If the peer, which has the larger id, connects at
-    // the same time, the server may close its own connection without sending the initial message.
+    // Drop the connection, so that the server reconnects, and connect from the peer at the same time. The peer has the
+    // larger id, so its connection wins. The server closes its own, possibly before sending the initial message.
     drop(second);
     let (mut socket, _) = patient("a call", listener.accept()).await.unwrap();
     let mut third = plan.call(&server, 2, &there).await;
@@ -430,9 +430,9 @@ async fn a_server_with_a_lower_id_that_connects_is_called_back() {
     server.port.send(Sid(1), frame(4));
     reads(&mut socket, &frame(4)).await;
 
-    // The peer connects again. It has the lower sid, so the server treats this as a request for a fresh connection: the
-    // server closes both connections and connects back. This time the peer announces the unusable address `0.0.0.0`, so
-    // the server uses the configured address.
+    // The peer, which has the lower sid, connects again to request a fresh connection. The server must close both the
+    // old and the new connection, and connect back. It must use the peer's configured address, because the announced
+    // address (`0.0.0.0`) is unusable.
     is_closed(plan.call(&server, 1, "0.0.0.0:1").await).await;
     is_closed(socket).await;
     let (_listener, mut socket) = accept(listener).await;
@@ -491,8 +491,8 @@ async fn connection_with_an_invalid_initial_message_is_closed() {
         socket.write_all(&bytes).await.unwrap();
         is_closed(socket).await;
     }
-    // Connect while claiming the server's own id, once in each format of the initial message. The server must close
-    // both connections and ignore any vote sent on them.
+    // Connect twice using the server's own id: first with the current format of the initial message, then with the old
+    // one. The server must close both connections and ignore any vote sent on them.
     let mut twin = plan.call(&a, 1, "127.0.0.1:1").await;
     let _ = twin.write_all(&frame(99)).await;
     is_closed(twin).await;
@@ -631,8 +631,8 @@ async fn an_unknown_server_can_exchange_notifications_while_connected() {
     nameless.write_all(&frame(6)).await.unwrap();
     assert_eq!(server.round_from(-1).await, 6);
 
-    // When a peer with a lower id connects, the server hangs up and connects to the address that the peer announced.
-    // These two peers announce unreachable addresses. They are not ensemble members, so the server stops trying.
+    // Two non-members with lower ids connect, so the server hangs up and tries to connect back to them. Both have
+    // announced unreachable addresses. The server gives up, because it keeps retrying only for ensemble members.
     is_closed(plan.call(&server, -6, "0.0.0.0:1").await).await;
     let refusing = TcpListener::bind((own_ip(), 0)).unwrap();
     let nowhere = refusing.local_addr().unwrap().to_string();
@@ -652,8 +652,8 @@ async fn connections_from_unknown_servers_are_limited() {
         server.becomes(true, sid).await;
     }
     is_closed(plan.call(&server, 99, "127.0.0.1:1").await).await;
-    // The server has now reached its limit on connections from non-members. A member can still connect. Another
-    // non-member can connect only after a connected non-member has disconnected.
+    // The server has reached its limit on connections from non-members. It must still accept a member. It must also
+    // accept a new non-member once one of the existing ones has disconnected.
     let mut member = plan.call(&server, 2, "127.0.0.1:1").await;
     member.write_all(&frame(1)).await.unwrap();
     assert_eq!(server.round_from(2).await, 1);

@@ -42,7 +42,7 @@ pub(super) struct Metric {
     /// One-line description of what the metric means in zebu.
     pub(super) meaning: &'static str,
     pub(super) source: Source,
-    /// Whether the value is always 0, because zebu has no equivalent of what the metric measures. `meaning` then
+    /// Whether the metric is a placeholder that is always 0, because it does not apply to zebu. If so, the description
     /// explains why.
     pub(super) is_unused: bool,
 }
