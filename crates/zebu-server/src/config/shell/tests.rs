@@ -1,4 +1,4 @@
-//! Tests with real-world shell files.
+//! Tests with real-world shell scripts.
 
 use proptest::prelude::*;
 

@@ -145,8 +145,8 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     // The client's previous connection. It stays open until the next one is established.
     let mut before = None;
     for at in 0..MOVES {
-        // Alternate between members 1 and 2.
-        let number = 1 + at * at % 4;
+        // Visit all members in turn, and sometimes reconnect to the same one.
+        let number = 1 + at * 4 / 5 % 4;
         let Some(mut client) = Client::shake_hands(members.address(number), &resume_handshake(session)) else {
             continue;
         };
