@@ -147,7 +147,7 @@ impl RecentHistory {
         }
     }
 
-    /// Removes all transactions; the history continues after `zxid`.
+    /// Removes all transactions, and makes `zxid` the new starting point of the history.
     pub fn restart(&mut self, zxid: Zxid) {
         self.entries.clear();
         self.bytes = 0;

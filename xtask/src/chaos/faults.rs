@@ -195,7 +195,7 @@ impl Faults {
         self.sleep(200, hold_ms);
         // Choose at random whether to repair the network before or after restarting the stopped servers.
         if self.random.once_in(2) {
-            self.log("the network is whole");
+            self.log("the network is healed");
             self.network.heal()?;
             self.sleep(0, 1000);
         }

@@ -13,7 +13,7 @@ use super::wire::{self, Packet};
 /// The result of a simulated crash: the files on disk, and the epochs and zxids that the server had acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Crash {
-    /// When the crash occurs: during or just before the n-th system call that modifies or syncs a file.
+    /// The crash point: during or just before the n-th system call that modifies or syncs a file.
     pub(super) call: usize,
     /// Description of the system call at which the server crashes, for reports.
     pub(super) what: String,

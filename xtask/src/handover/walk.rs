@@ -123,7 +123,7 @@ fn live(
         random.pick(&crashes)
     } else {
         let last = crashes.iter().rfind(|crash| crash.loss == Loss::Nothing);
-        last.context("a life without a crash")?
+        last.context("the run has no crashes")?
     };
     image.clone_from(&crash.image);
     *knowledge = after;

@@ -218,7 +218,7 @@ fn planted_faults(context: &Context, seed: u64) -> Tally {
     let setup = &SETUPS[0];
     let faults: [(&str, Plant); 2] = [
         ("writes cut from the log", Life::lose_writes),
-        ("a bit turned over", Life::flip_bit),
+        ("a flipped bit", Life::flip_bit),
     ];
     let mut tally = Tally::default();
     for (index, (name, plant)) in faults.into_iter().enumerate() {

@@ -430,5 +430,5 @@ fn session_fault(hop: &Hop, left: &Dump) -> Result<Option<String>> {
         }
     }
     let over = hop.over.iter().find(|id| found.contains_key(id));
-    Ok(over.map(|id| format!("session {id:#x} is over and still there")))
+    Ok(over.map(|id| format!("session {id:#x} has ended but still exists")))
 }

@@ -1,4 +1,4 @@
-//! Checks project files for forbidden text, and text files for wrong line endings.
+//! Checks project files for forbidden text and incorrect line endings.
 
 use std::fs;
 

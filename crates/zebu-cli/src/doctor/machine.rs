@@ -47,7 +47,7 @@ fn files(limits: Option<(u64, u64)>, findings: &mut Findings) {
     }
 }
 
-/// Returns the first known time service among the running processes.
+/// Looks for a clock synchronization daemon among the running processes, and returns its name.
 fn running_time_service(proc: &Path) -> Option<&'static str> {
     let processes = fs::read_dir(proc).into_iter().flatten().flatten();
     let mut names = processes.filter_map(|process| fs::read_to_string(process.path().join("comm")).ok());

@@ -461,9 +461,9 @@ impl Life<'_, '_> {
                 self.appear(event, "met while it is not there");
                 self.meet(event, *version);
             }
-            What::Present => self.appear(event, "there while it cannot be"),
+            What::Present => self.appear(event, "exists but should not"),
             What::Ephemeral => {
-                self.appear(event, "there while it cannot be");
+                self.appear(event, "exists but should not");
                 if self.known.owner.is_none() {
                     self.wrong(event, "taken for an ephemeral node");
                 }
@@ -476,7 +476,7 @@ impl Life<'_, '_> {
                 self.died = event.zxid;
             }
             What::Not { version } => {
-                self.appear(event, "there while it cannot be");
+                self.appear(event, "exists but should not");
                 let same = self.state.as_ref().is_some_and(|state| state.version == *version);
                 if same
                     && (self.find(event, Kind::Set, &(*version..=*version)).is_some()
@@ -569,7 +569,7 @@ impl Life<'_, '_> {
         if self.state.is_none() && czxid <= self.died {
             self.wrong(event, &format!("it was gone at {:#x}", self.died));
         }
-        self.appear(event, "there while it cannot be");
+        self.appear(event, "exists but should not");
         if let Some(state) = &mut self.state {
             state.czxid = Some(czxid);
             if state.version == 0 && state.mzxid.is_none() {
