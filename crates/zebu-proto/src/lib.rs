@@ -24,6 +24,7 @@ mod secret;
 pub mod session;
 pub mod snapshot;
 mod stat;
+pub mod text;
 pub mod txn;
 mod value;
 

@@ -6,6 +6,8 @@ use std::io::Read;
 use std::path::Path;
 
 use zebu_proto::properties::{self, Pair};
+use zebu_proto::text::Encoding;
+pub(super) use zebu_proto::text::Text;
 
 use super::error::ConfigError;
 use super::notice::{Notice, NoticeKind, Place};
@@ -17,25 +19,6 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 pub(super) struct TextFile {
     pub(super) pairs: Vec<Pair>,
     text: Text,
-}
-
-/// A file's text.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Text {
-    /// The file's lines, including their line terminators.
-    lines: Vec<String>,
-    encoding: Encoding,
-    /// Line numbers, starting from 1, of all lines that are not valid UTF-8. These lines were decoded as ISO 8859-1,
-    /// which Java uses for all lines.
-    latin_1: Vec<u32>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Encoding {
-    Utf8,
-    /// UTF-8 with a byte-order mark.
-    Utf8WithMark,
-    Utf16,
 }
 
 impl TextFile {
@@ -96,53 +79,6 @@ impl TextFile {
     }
 }
 
-impl Text {
-    /// Decodes each line separately, because different lines may have been written by editors with different encodings.
-    pub(super) fn decode(bytes: Vec<u8>) -> Self {
-        let mark = "\u{feff}".as_bytes();
-        let (bytes, encoding) = match decode_utf16(&bytes) {
-            Some(text) => (text.into_bytes(), Encoding::Utf16),
-            None if bytes.starts_with(mark) => (bytes[mark.len()..].to_vec(), Encoding::Utf8WithMark),
-            None => (bytes, Encoding::Utf8),
-        };
-        let mut latin_1 = Vec::new();
-        let mut rest = bytes.as_slice();
-        let mut lines = Vec::new();
-        for number in 1.. {
-            let (line, others) = rest.split_at(first_line_bytes(rest));
-            lines.push(match std::str::from_utf8(line) {
-                Ok(line) => line.to_owned(),
-                Err(_) => {
-                    latin_1.push(number);
-                    line.iter().copied().map(char::from).collect()
-                }
-            });
-            if others.is_empty() {
-                break;
-            }
-            rest = others;
-        }
-        Self {
-            lines,
-            encoding,
-            latin_1,
-        }
-    }
-
-    pub(super) fn whole(&self) -> String {
-        self.lines.concat()
-    }
-}
-
-/// Returns the length of the first line in bytes, including its line terminator.
-fn first_line_bytes(bytes: &[u8]) -> usize {
-    match bytes.iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
-        Some(at) if bytes[at..].starts_with(b"\r\n") => at + 2,
-        Some(at) => at + 1,
-        None => bytes.len(),
-    }
-}
-
 /// Reads a file of at most `FILE_BYTES_MAX` bytes.
 pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
     let mut bytes = Vec::new();
@@ -164,65 +100,9 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
 /// Prepares a file's contents for editing by converting UTF-16 to UTF-8. Contents in other encodings are returned
 /// unchanged.
 pub(super) fn editable(bytes: Vec<u8>) -> Vec<u8> {
-    decode_utf16(&bytes).map_or(bytes, String::into_bytes)
-}
-
-/// Decodes a UTF-16 file. UTF-16 is recognized by a byte-order mark, or by a first character that is ASCII but takes
-/// two bytes. Returns `None` for other encodings.
-fn decode_utf16(bytes: &[u8]) -> Option<String> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        [1..=0x7f, 0, ..] => (bytes, u16::from_le_bytes),
-        [0, 1..=0x7f, ..] => (bytes, u16::from_be_bytes),
-        _ => return None,
-    };
-    let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    Some(String::from_utf16_lossy(&units))
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn text_is_the_same_in_every_encoding() {
-        let text = "dataDir=/srv/größe\n";
-        let with_mark = format!("\u{feff}{text}");
-        let utf16 = |unit: fn(u16) -> [u8; 2], text: &str| text.encode_utf16().flat_map(unit).collect::<Vec<_>>();
-        for (bytes, encoding) in [
-            (text.as_bytes().to_vec(), Encoding::Utf8),
-            (with_mark.as_bytes().to_vec(), Encoding::Utf8WithMark),
-            (utf16(u16::to_le_bytes, &with_mark), Encoding::Utf16),
-            (utf16(u16::to_be_bytes, &with_mark), Encoding::Utf16),
-            (utf16(u16::to_le_bytes, text), Encoding::Utf16),
-            (utf16(u16::to_be_bytes, text), Encoding::Utf16),
-            (b"dataDir=/srv/gr\xf6\xdfe\n".to_vec(), Encoding::Utf8),
-        ] {
-            let read = Text::decode(bytes);
-            assert_eq!((read.whole().as_str(), read.encoding), (text, encoding));
-        }
-        assert_eq!(Text::decode(Vec::new()).whole(), "");
-    }
-
-    #[test]
-    fn line_in_another_encoding_does_not_affect_the_others() {
-        let read = Text::decode(b"# gr\xf6\xdfer\r\ndataDir=/gr\xc3\xb6\xc3\x9fe\rx=\xe9".to_vec());
-        assert_eq!(read.lines, ["# größer\r\n", "dataDir=/größe\r", "x=é"]);
-        assert_eq!(read.latin_1, [1, 3]);
-    }
-
-    proptest! {
-        #[test]
-        fn arbitrary_bytes_never_cause_a_panic(bytes in any::<Vec<u8>>()) {
-            let _ = Text::decode(bytes).whole();
-        }
-
-        #[test]
-        fn utf8_text_is_unchanged(text in "[^\\x00\u{feff}][^\\x00]{0,40}") {
-            prop_assert_eq!(Text::decode(text.clone().into_bytes()).whole(), text);
-        }
+    let text = Text::decode(bytes.clone());
+    match text.encoding {
+        Encoding::Utf16 => text.whole().into_bytes(),
+        Encoding::Utf8 | Encoding::Utf8WithMark => bytes,
     }
 }
