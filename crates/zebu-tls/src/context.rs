@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, RwLock};
 use rustls::client::Resumption;
-use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName};
+use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig};
@@ -156,6 +156,33 @@ impl TlsContext {
         }
         let certificate = peer_certificate(stream.get_ref().1);
         Ok((TlsStream::Server(stream), certificate))
+    }
+
+    /// Decides about a client that has shaken hands with another port, as [`TlsContext::accept`] would decide now: by
+    /// `clientAuth`, the trust store, revocation lists and OCSP. `certificate` is what the client presented there.
+    ///
+    /// Returns the certificate if it identifies the client, and `None` if the client is admitted without one. Takes a
+    /// few seconds if an OCSP responder does not reply.
+    ///
+    /// # Errors
+    /// If a handshake with this context would fail.
+    pub async fn check_client<'a>(
+        &self,
+        certificate: Option<&'a PeerCertificate>,
+    ) -> Result<Option<&'a PeerCertificate>, TlsError> {
+        let refused = |error: Error| TlsError::Handshake(io::Error::new(io::ErrorKind::InvalidData, error));
+        let configs = self.current();
+        match (self.settings.client_auth, configs.trust.as_ref().zip(certificate)) {
+            (ClientAuth::None, _) | (ClientAuth::Want, None) => Ok(None),
+            (ClientAuth::Need, None) => Err(refused(Error::NoCertificatesPresented)),
+            (ClientAuth::Want | ClientAuth::Need, Some((trust, certificate))) => {
+                let chain = certificate.chain();
+                let checked = trust.check(certificate.der(), &chain[1..], Role::Client, UnixTime::now());
+                checked.map_err(refused)?;
+                trust.confirm(&chain, Role::Client).await.map_err(TlsError::Handshake)?;
+                Ok(Some(certificate))
+            }
+        }
     }
 
     /// Performs the TLS handshake with a server. `names` lists the server's host names and addresses; if the settings
@@ -475,8 +502,8 @@ fn unusable(error: &Error) -> TlsError {
 }
 
 fn peer_certificate(connection: &rustls::CommonState) -> Option<PeerCertificate> {
-    let certificate = connection.peer_certificates()?.first()?;
-    Some(PeerCertificate::new(certificate.clone().into_owned()))
+    let (certificate, intermediates) = connection.peer_certificates()?.split_first()?;
+    Some(PeerCertificate::new(certificate, intermediates))
 }
 
 /// File metadata used to detect changes. Includes the device and inode, which change when a symbolic link is repointed

@@ -93,7 +93,7 @@ impl Trust {
 
     /// Decides whether to accept a peer's certificate. If OCSP is enabled, acceptance is provisional until
     /// [`Trust::confirm`] has checked for revocation after the handshake.
-    fn check(
+    pub(crate) fn check(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -403,7 +403,7 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         self.trust.check(certificate, intermediates, Role::Server, now)?;
         if let Some(names) = &self.names {
-            PeerCertificate::new(certificate.clone().into_owned())
+            PeerCertificate::new(certificate, intermediates)
                 .check_names(names, Mismatch::Refused)
                 .map_err(refused)?;
         }
