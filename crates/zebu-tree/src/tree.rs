@@ -51,6 +51,8 @@ pub struct Tree {
     /// does not use UTF-8 computes different digests for non-ASCII paths. `None` if there is no cached result.
     pub(crate) charset: Option<Charset>,
     pub(crate) replayed: Replayed,
+    /// See [`Tree::differs_since`].
+    pub(crate) differs_since: Option<Zxid>,
     pub(crate) digest_log: VecDeque<(Zxid, u64)>,
     pub(crate) last_zxid: Zxid,
     /// Total size of all paths and data, in bytes.
@@ -83,6 +85,7 @@ impl Tree {
             foreign_paths: 0,
             charset: None,
             replayed: Replayed::default(),
+            differs_since: None,
             digest_log: VecDeque::new(),
             last_zxid: Zxid::ZERO,
             data_bytes: 0,

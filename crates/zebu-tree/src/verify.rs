@@ -59,6 +59,22 @@ pub(crate) struct Charset {
 }
 
 impl Tree {
+    /// Remembers the result of a comparison with another server's digest, for [`Tree::differs_since`]. A digest that
+    /// was computed from this tree proves nothing, and neither does a comparison while the tree is fuzzy.
+    pub fn note_verdict(&mut self, verdict: Verdict) {
+        match verdict {
+            Verdict::Incomparable => {}
+            Verdict::Equal => self.differs_since = None,
+            Verdict::Different(divergence) => self.differs_since = self.differs_since.or(Some(divergence.zxid)),
+        }
+    }
+
+    /// Returns the transaction since which every noted comparison has shown a difference.
+    #[must_use]
+    pub const fn differs_since(&self) -> Option<Zxid> {
+        self.differs_since
+    }
+
     /// Compares the tree's digest with the digest in `record`. Call this right after applying `record`.
     pub fn verify(&mut self, record: &TxnRecord) -> Verdict {
         match record.digest {

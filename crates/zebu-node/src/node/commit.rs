@@ -354,13 +354,18 @@ impl<C: Connection> Node<C> {
         common.history.applied = zxid;
         common.history.applied_count += 1;
         let digests = &mut common.history.digests;
-        if digests.counts(zxid)
-            && let Verdict::Different(divergence) = replica.tree.verify(record)
-        {
+        let verdict = match digests.counts(zxid) {
+            true => replica.tree.verify(record),
+            false => Verdict::Incomparable,
+        };
+        let is_own = matches!(self.duty, Duty::Deciding(_));
+        if !is_own {
+            replica.tree.note_verdict(verdict);
+        }
+        if let Verdict::Different(divergence) = verdict {
             // The tree's digest (checksum) differs from the one recorded in the transaction. If this server created the
             // transaction, only a bug can explain that, so panic. Otherwise, record that this server's tree has
             // diverged from the leader's.
-            let is_own = matches!(self.duty, Duty::Deciding(_));
             assert!(!is_own, "the tree is not what was prepared at {}", divergence.zxid);
             digests.diverged(divergence);
         }
