@@ -20,7 +20,7 @@ use crate::leftovers;
 use crate::log_thread::{FlushTime, Log};
 use crate::node_times::NodeTimes;
 use crate::replies::Replies;
-use crate::restore::RestoreSteps;
+use crate::restore::{RestoreNotice, RestoreSteps};
 use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 
@@ -214,6 +214,8 @@ fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEv
         steps.report(driver.node());
         driver.host().restore_steps = steps;
     }
+    let unfinished = driver.node().unfinished_restore();
+    driver.host().restore_notice.update(unfinished, now.mono);
     if driver.has_complete_log() {
         let logged = driver.node().last_logged();
         driver.host().snapshots.logged(logged);
@@ -367,7 +369,11 @@ impl Driver for Alone {
             node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
         }
-        node.commit_alone(host)
+        node.commit_alone(host)?;
+        if node.is_portion_due() {
+            self.next_expiry = self.next_expiry.min(host.mono());
+        }
+        Ok(())
     }
 
     fn begin_to_end(&mut self) -> Result<(), Stopped> {
@@ -401,6 +407,7 @@ pub(crate) struct ServerHost {
     pub(crate) replies: Replies,
     pub(crate) times: NodeTimes,
     pub(crate) restore_steps: RestoreSteps,
+    restore_notice: RestoreNotice,
     /// Whether the node thread leaves all log writes to the log thread. This is set in an ensemble: the other servers
     /// can form a quorum without this server's log, so blocking on the local disk would needlessly delay commits.
     log_is_elsewhere: bool,
@@ -421,6 +428,7 @@ impl ServerHost {
             replies: Replies::new(&shared),
             times: NodeTimes::new(shared.clock.now()),
             restore_steps: RestoreSteps::default(),
+            restore_notice: RestoreNotice::default(),
             log_is_elsewhere: shared.config.is_distributed(),
             shared,
             log,

@@ -15,6 +15,7 @@ use zebu_proto::{
 
 use self::records::Records;
 use crate::apply::signed;
+use crate::restore_marker::{INTERRUPTED, RESTORE_MARKER, is_marker};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Settings, Tree, access, digest, is_too_deep, quota};
 
@@ -307,7 +308,7 @@ impl Pending {
             String::from(requested)
         };
         check(
-            path::is_valid(&path) && !quota::is_fatal(&path) && !is_too_deep(&path),
+            path::is_valid(&path) && !quota::is_fatal(&path) && !is_too_deep(&path) && path != RESTORE_MARKER,
             ErrorCode::BadArguments,
         )?;
         check(self.node(tree, &path).is_none(), ErrorCode::NodeExists)?;
@@ -374,6 +375,14 @@ impl Pending {
             ErrorCode::NoAuth,
         )?;
         let node = self.node(tree, path).ok_or(ErrorCode::NoNode)?;
+        if is_marker(path, node.stat.version) {
+            // This deletion accepts a partly restored tree, which only an operator may decide.
+            check(node.stat.version == INTERRUPTED, ErrorCode::BadArguments)?;
+            check(
+                node.acl.permits(Perms::ADMIN, context.ids, tree.settings()),
+                ErrorCode::NoAuth,
+            )?;
+        }
         check_version(version, node.stat.version)?;
         check(node.children == 0, ErrorCode::NotEmpty)?;
         self.remove(tree, context.zxid, path);

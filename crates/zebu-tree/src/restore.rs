@@ -7,11 +7,15 @@
 //! 2. [`Restoration::next_deletions`] and [`Restoration::next_changes`] return the transactions: first the deletions,
 //!    children before parents, then all other changes, parents before children.
 //!
-//! Clients must not write in the meantime. Sessions may end, and containers and TTL nodes may expire.
+//! In the meantime, nodes may be deleted, but not created or changed.
 //!
-//! The snapshot's ephemeral nodes are not restored, because their sessions no longer exist. An ephemeral node in the
-//! current tree is kept if the snapshot contains its parent and has no other node at the same path. The ensemble's
+//! The snapshot's ephemeral nodes are not restored, because their sessions no longer exist. The ensemble's
 //! configuration node is left unchanged.
+//!
+//! An ephemeral node in the current tree may be a lock, so it is kept, and with it its ancestors, their types and their
+//! child counters. It gives way only where data of the snapshot would be lost: if the snapshot has another node at the
+//! same path, or has data for an ancestor that would expire by other rules. Its session must then end before the node
+//! is deleted ([`Restoration::displaced`]).
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
@@ -20,12 +24,12 @@ use alloc::vec::Vec;
 
 use thiserror::Error;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn};
-use zebu_proto::{AclList, Owner, Value, ValueRef};
+use zebu_proto::{AclList, Owner, SessionId, Value, ValueRef};
 
 use crate::load::unknown_acl;
 use crate::node::{GROUP, NONE, ROOT, Slot};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
-use crate::{Tree, is_too_deep, quota};
+use crate::{RESTORE_MARKER, Tree, is_too_deep, quota};
 
 /// Limits each call to [`Restoration::compare`] to about this many bytes of node data, which takes about a millisecond.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
@@ -119,7 +123,7 @@ impl Difference {
 }
 
 /// A restore in progress: the tree loaded from the snapshot, and how it differs from the current tree. Tracking the
-/// differences takes 9 bytes per node.
+/// differences takes 10 bytes per node.
 pub struct Restoration {
     wanted: Tree,
     /// The node that holds the ensemble configuration.
@@ -134,6 +138,16 @@ pub struct Restoration {
     missing: Vec<u32>,
     /// For each node in the current tree, the slot of the matching snapshot node, or [`NONE`].
     twins: Vec<Slot>,
+    /// For each node in the current tree, whether it is an ephemeral node or an ancestor of one, and is to be kept.
+    pinned: Vec<bool>,
+    /// Number of groups of slots in the current tree that have been searched for ephemeral nodes.
+    searched: usize,
+    /// Number of nodes that are kept only for the ephemeral nodes below them.
+    kept: usize,
+    /// The sessions whose ephemeral nodes are in the snapshot's way, each with the path of one such node.
+    displaced: BTreeMap<SessionId, String>,
+    /// Name of the temporary children: [`HELPER`], extended until no kept node has this name.
+    helper: String,
     /// The `cversion` to preserve for each node that the restore deletes and recreates, keyed by the node's slot in the
     /// snapshot. A lower `cversion` would repeat sequential names that clients may already have seen.
     ///
@@ -170,6 +184,11 @@ impl Restoration {
             plan: alloc::vec![0; slots],
             missing: alloc::vec![0; slots],
             twins: Vec::new(),
+            pinned: Vec::new(),
+            searched: 0,
+            kept: 0,
+            displaced: BTreeMap::new(),
+            helper: HELPER.into(),
             counters: BTreeMap::new(),
             surplus: Vec::new(),
             compared: 0,
@@ -195,11 +214,12 @@ impl Restoration {
             }
         }
         let quotas = wanted.find(QUOTA);
+        let marker = wanted.find(RESTORE_MARKER);
         let bytes_max = wanted.settings.record_bytes_max();
         let mut path_lengths = alloc::vec![0_usize; plan.len()];
         for (slot, parent) in nodes.parents(0..nodes.groups()) {
             let (at, above) = (slot as usize, parent as usize);
-            if plan[above] & LEFT_OUT != 0 || matches!(wanted.owner(slot), Owner::Session(_)) {
+            if plan[above] & LEFT_OUT != 0 || Some(slot) == marker || matches!(wanted.owner(slot), Owner::Session(_)) {
                 plan[at] = LEFT_OUT;
                 *left_out += 1;
                 continue;
@@ -236,6 +256,28 @@ impl Restoration {
         self.left_out
     }
 
+    /// Returns the number of nodes that the last comparison keeps for the ephemeral nodes below them, although the
+    /// snapshot lacks them or gives them another type.
+    #[must_use]
+    pub const fn kept(&self) -> usize {
+        self.kept
+    }
+
+    /// Returns the sessions that lose an ephemeral node according to the last comparison, each with one such node.
+    #[must_use]
+    pub const fn displaced(&self) -> &BTreeMap<SessionId, String> {
+        &self.displaced
+    }
+
+    /// Returns whether a node is missing together with its parent. Call this after [`Restoration::difference`].
+    ///
+    /// Once all changes were made, any other missing node was in place, and has been deleted since.
+    #[must_use]
+    pub fn lacks_subtree(&self) -> bool {
+        let mut nodes = self.plan.iter().zip(&self.missing);
+        nodes.any(|(plan, missing)| plan & CREATE != 0 && *missing > 0)
+    }
+
     /// Discards the last comparison result so that the trees can be compared again.
     pub fn begin(&mut self) {
         for plan in &mut self.plan {
@@ -250,6 +292,10 @@ impl Restoration {
         }
         self.missing.fill(0);
         self.twins.clear();
+        self.pinned.clear();
+        self.searched = 0;
+        self.kept = 0;
+        self.displaced.clear();
         self.surplus.clear();
         self.acls.clear();
         self.compared = 0;
@@ -264,12 +310,18 @@ impl Restoration {
             return true;
         }
         self.twins.resize(end as usize, NONE);
+        self.pinned.resize(end as usize, false);
+        if self.searched < tree.nodes.groups() && tree.ephemeral_count() > 0 {
+            self.pin_next_group(tree);
+            return false;
+        }
+        let marker = tree.unfinished_restore().and_then(|_| tree.find(RESTORE_MARKER));
         // Discard the cached ACL comparison, because the tree's ACL ids may have changed since the last call.
         self.last_acls = None;
         let group = self.compared as usize / GROUP;
         let mut bytes = 0;
         for (slot, parent) in tree.nodes.parents(group..group + 1) {
-            if slot < self.compared {
+            if slot < self.compared || Some(slot) == marker {
                 continue;
             }
             bytes += self.compare_node(tree, slot, parent);
@@ -283,6 +335,30 @@ impl Restoration {
         false
     }
 
+    /// Pins the ephemeral nodes in the next group of slots, and their ancestors.
+    fn pin_next_group(&mut self, tree: &Tree) {
+        for (slot, _) in tree.nodes.parents(self.searched..self.searched + 1) {
+            if matches!(tree.owner(slot), Owner::Session(_)) {
+                let mut at = slot;
+                // The root is its own parent.
+                while !core::mem::replace(&mut self.pinned[at as usize], true) {
+                    at = tree.nodes.parent(at);
+                }
+            }
+        }
+        self.searched += 1;
+    }
+
+    /// Returns whether a node of type `owner` can take the place of the snapshot's node `twin` of another type, without
+    /// a loss of data.
+    fn can_stand_in(&self, owner: Owner, twin: Slot) -> bool {
+        match owner {
+            Owner::None => true,
+            Owner::Container | Owner::Ttl(_) => self.wanted.nodes.data(twin).as_bytes().is_empty(),
+            Owner::Session(_) => false,
+        }
+    }
+
     /// Compares one node in the current tree with the snapshot. Returns the number of bytes compared.
     fn compare_node(&mut self, tree: &Tree, slot: Slot, parent: Slot) -> usize {
         let wanted = &self.wanted;
@@ -293,13 +369,26 @@ impl Restoration {
             _ => wanted.nodes.find(above, tree.nodes.name_bytes(slot)),
         };
         let found = found.filter(|twin| self.plan[*twin as usize] & LEFT_OUT == 0);
-        let twin = found.filter(|twin| wanted.owner(*twin) == tree.owner(slot));
-        let twin = twin.filter(|twin| !self.needs_recount(tree, parent, *twin));
+        let owner = tree.owner(slot);
+        let is_pinned = self.pinned[slot as usize] && self.pinned[parent as usize];
+        let mut twin = found.filter(|twin| wanted.owner(*twin) == owner && !self.needs_recount(tree, parent, *twin));
+        if is_pinned && twin.is_none() && found.is_none_or(|found| self.can_stand_in(owner, found)) {
+            self.kept += usize::from(!matches!(owner, Owner::Session(_)));
+            if found.is_none() {
+                if tree.nodes.name_bytes(slot).starts_with(self.helper.as_bytes()) {
+                    // Differ from this name at the next byte, so that a long name does not make the helper's long.
+                    let next = tree.nodes.name_bytes(slot).get(self.helper.len());
+                    self.helper.push(if next == Some(&b'0') { '1' } else { '0' });
+                }
+                return 0;
+            }
+            twin = found;
+        }
         let Some(twin) = twin else {
-            let is_of_session = matches!(tree.owner(slot), Owner::Session(_));
-            let stays = is_of_session && found.is_none() && above != NONE;
-            if !stays {
-                self.surplus.push(slot);
+            self.surplus.push(slot);
+            self.pinned[slot as usize] = false;
+            if let Owner::Session(session) = owner {
+                self.displaced.entry(session).or_insert_with(|| tree.path_of(slot));
             }
             let replaced = match found {
                 // This node is being deleted along with an ancestor. Look up its full path in the snapshot, because its
@@ -496,7 +585,7 @@ impl Restoration {
         // Only the creation of a child can raise a node's child counter (`cversion`). If the counter is too low and the
         // node has no children to restore, create a temporary child and delete it again.
         if needs_counter && self.missing[slot as usize] == 0 {
-            let mut helper = format!("{path}/{HELPER}");
+            let mut helper = format!("{path}/{}", self.helper);
             while self.wanted.find(&helper).is_some() {
                 helper.push('_');
             }

@@ -4,6 +4,7 @@
 //! Every difference must be listed in `differences`, with its reason.
 
 mod differences;
+mod large_session;
 mod restore;
 
 use std::collections::BTreeSet;

@@ -12,6 +12,7 @@ use zebu_proto::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{Change, Changes, Outcome, Rights, Settings, Tree, Verdict};
 
 use super::clients::Key;
+use super::closing::ENDING_TIMEOUT_MS;
 use super::connect::response;
 use super::deciding::Deciding;
 use super::digests::{Digests, digests_from};
@@ -324,6 +325,7 @@ impl<C: Connection> Node<C> {
             // `sync`.
             self.common.answer_syncs(replica, watches, outputs);
         }
+        self.common.unfinished_restore = replica.tree().unfinished_restore();
     }
 
     fn apply(
@@ -347,6 +349,8 @@ impl<C: Connection> Node<C> {
             settings: &common.settings,
             ended: common.ended_session(&self.duty, in_flight),
         };
+        let marks_session = matches!(record.txn, Txn::CreateSession { timeout_ms } if timeout_ms == ENDING_TIMEOUT_MS)
+            && replica.tree.session_timeout(record.header.session).is_some();
         let outcome = replica.tree.apply(record, &mut notifier);
         if !matches!(self.duty, Duty::Looking) {
             outputs.applied(record, &outcome);
@@ -375,6 +379,9 @@ impl<C: Connection> Node<C> {
                 common.learn_of_session(record.header.session, *timeout_ms, learning.seen_at);
             }
             (Duty::Learning(_) | Duty::ReadOnly | Duty::Looking, _) => {}
+        }
+        if marks_session {
+            self.session_marked(&record.header, outputs);
         }
         if let Txn::CloseSession { .. } = record.txn {
             let asked_by = requester.map(|requester| requester.conn);
@@ -425,8 +432,8 @@ impl<C: Connection> Common<C> {
         let ends = match record.txn {
             Txn::CloseSession { .. } => true,
             // A delete can also be part of closing a session. If a session has too many ephemeral nodes for one
-            // closeSession transaction, some are deleted first in separate transactions with xid 0.
-            Txn::Delete { .. } => requester.is_none() && record.header.cxid == Xid(0) && is_closing(),
+            // closeSession transaction, they are deleted first in separate transactions with xid 0.
+            Txn::Delete { .. } | Txn::Multi(_) => requester.is_none() && record.header.cxid == Xid(0) && is_closing(),
             _ => false,
         };
         (ends && matches!(duty, Duty::Deciding(_))).then_some(session)

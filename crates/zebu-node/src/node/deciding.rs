@@ -5,11 +5,11 @@ use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use zebu_proto::client::Request;
 use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::{SessionId, Xid, Zxid};
 use zebu_tree::Pending;
 
+use super::closing::Endings;
 use super::connect::refuse;
 use super::local::RecentlyEndedSessions;
 use super::reconfig::{Membership, ReconfigRefusal};
@@ -34,9 +34,10 @@ const REMOVALS_MAX: usize = 64;
 pub(super) struct Deciding {
     pub(super) pending: Pending,
     pub(super) sweep: Sweep,
+    pub(super) endings: Endings,
     /// Leader state; `None` on a standalone server.
     pub(super) leading: Option<Leading>,
-    /// Whether the tree is being restored from a snapshot. Clients cannot write in the meantime.
+    /// Whether the tree is being restored from a snapshot. Clients can only delete in the meantime.
     pub(super) is_restoring: bool,
 }
 
@@ -73,6 +74,7 @@ impl Deciding {
         Self {
             pending: Pending::new(replica.tree()),
             sweep: Sweep::new(config.containers, now.mono),
+            endings: Endings::left_in(replica.tree()),
             leading,
             is_restoring: false,
         }
@@ -136,37 +138,6 @@ impl Deciding {
         common.resume(conn, &handle, request.read_only.map(|_| false), None, outputs);
     }
 
-    /// Closes a session, either at its client's request or because it expired.
-    pub(super) fn close_session<C: Connection>(
-        &mut self,
-        common: &mut Common<C>,
-        replica: &Replica,
-        session: SessionId,
-        xid: Xid,
-        requester: Option<Requester>,
-        now: Now,
-    ) {
-        // A closeSession transaction lists all of the session's ephemeral nodes, which can make it too large to read
-        // back from the log. Delete nodes in separate transactions until the remaining list fits.
-        let (tree, history) = (replica.tree(), &mut common.history);
-        let ephemerals = self.pending.ephemerals(tree, session);
-        let mut bytes: usize = ephemerals.iter().map(|path| path.len() + 4).sum();
-        let mut surplus = ephemerals.iter();
-        while bytes > common.settings.txn_bytes_max {
-            let Some(path) = surplus.next() else { break };
-            bytes -= path.len() + 4;
-            // Use xid 0 for this deletion, not the xid of the closeSession request. Otherwise a learner would mistake
-            // the deletion for the result of that request.
-            let context = self.context(history, session, Xid(0), &[], true, now);
-            let record = self.pending.delete_ephemeral(tree, &context, path);
-            self.propose(history, record, None);
-        }
-        let context = self.context(history, session, xid, &[], true, now);
-        let record = self.pending.prepare(tree, &context, &Request::CloseSession);
-        self.propose(history, record, requester);
-        common.clients.sessions.set_closing(session);
-    }
-
     /// Closes sessions that own ephemeral nodes but are missing from the session tracker.
     ///
     /// When `extendedTypesEnabled` is off, a TTL node looks like an ephemeral node whose session is missing. This
@@ -188,6 +159,11 @@ impl Deciding {
             budget = budget.saturating_sub(EXPIRY_COST + nodes);
             self.close_session(common, replica, expired.session, Xid(0), None, now);
             all.push(expired);
+        }
+        self.continue_endings(common, replica.tree(), now);
+        if self.is_partly_restored(common) {
+            // An empty container may only be waiting for its children.
+            return all;
         }
         self.sweep.search(replica.tree(), now.mono, now.wall);
         for _ in 0..REMOVALS_MAX {
@@ -219,10 +195,11 @@ impl<C: Connection> Node<C> {
     /// Deletes ephemeral nodes whose session no longer exists, by issuing a `closeSession` for each missing session.
     ///
     /// Other ZooKeeper implementations may leave such nodes behind after a crash. On a standalone server, call this
-    /// right after creating the `Node`.
+    /// right after creating the `Node`. A restore that the previous process left unfinished is marked as interrupted.
     pub fn close_orphans(&mut self, replica: &Replica, now: Now) {
         if let Duty::Deciding(deciding) = &mut self.duty {
             deciding.close_orphans(&mut self.common, replica, now);
+            deciding.note_interruption(&mut self.common, replica, now);
         }
     }
 

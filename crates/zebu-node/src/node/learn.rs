@@ -335,7 +335,9 @@ impl<C: Connection> Node<C> {
         let Some(waiting) = learning.revalidating.remove(session) else {
             return;
         };
-        if !is_valid {
+        // A Java leader confirms a session that an earlier leader had begun to end.
+        let known = self.common.clients.sessions.handle(session);
+        if !is_valid || known.is_some_and(|handle| handle.is_closing()) {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);

@@ -14,9 +14,10 @@ use alloc::vec::Vec;
 
 use zebu_proto::session::{first_session_id, server_byte};
 use zebu_proto::{Epoch, Millis, SessionId, Sid, WallMillis, Zxid};
-use zebu_tree::{Divergence, Settings};
+use zebu_tree::{Divergence, Settings, UnfinishedRestore};
 
 use self::clients::{Clients, Key};
+use self::closing::ending_sessions;
 use self::commit::History;
 use self::deciding::{Deciding, Leading};
 use self::learn::Learning;
@@ -30,6 +31,7 @@ use crate::read::Replica;
 use crate::session::SessionTracker;
 
 mod clients;
+mod closing;
 mod commit;
 mod connect;
 mod deciding;
@@ -139,6 +141,10 @@ struct Common<C> {
     config: NodeConfig,
     settings: Settings,
     next_session: SessionId,
+    /// A copy of [`zebu_tree::Tree::unfinished_restore`], which saves a lookup for each write.
+    unfinished_restore: Option<UnfinishedRestore>,
+    /// See [`Node::end_sessions_in_portions_of`].
+    session_portion: Option<usize>,
     history: History,
     clients: Clients<C>,
     /// Whether to refuse writes while this server is the leader or is standalone.
@@ -201,6 +207,8 @@ impl<C: Connection> Common<C> {
     fn begin_role(&mut self, replica: &Replica, now: Now) {
         replica.lead_from(Zxid::ZERO);
         self.clients = Clients::with_sessions_of(replica.tree(), self.config.tick_ms, now.mono);
+        ending_sessions(replica.tree()).for_each(|session| self.clients.sessions.set_closing(session));
+        self.unfinished_restore = replica.tree().unfinished_restore();
         // Session ids are derived from the wall clock, which may have been set back. Never decrease `next_session`, or
         // ids could repeat.
         let first = first_session_id(
@@ -246,6 +254,8 @@ impl<C: Connection> Node<C> {
                 next_session: first_session_id(config.sid, settings.owner_rules, now.wall, config.session_salt),
                 config,
                 settings,
+                unfinished_restore: None,
+                session_portion: None,
                 history: History::new(replica.tree()),
                 clients: Clients::new(config.tick_ms),
                 refuses_writes: false,
@@ -287,6 +297,7 @@ impl<C: Connection> Node<C> {
         let leading = Leading::new(&common.config, membership);
         let mut deciding = Deciding::new(&common.config, replica, Some(leading), now);
         deciding.close_orphans(common, replica, now);
+        deciding.note_interruption(common, replica, now);
         self.duty = Duty::Deciding(deciding);
     }
 
@@ -302,7 +313,9 @@ impl<C: Connection> Node<C> {
         // it was sending its snapshot, so this server's tree may be inconsistent until those writes are replayed here.
         // By now, the leader has sent and committed all of them. Source: `LearnerHandler.run`, before UPTODATE.
         common.history.digests.trust_from(common.history.committed);
-        self.duty = Duty::Learning(Learning::new(now.mono));
+        let mut learning = Learning::new(now.mono);
+        ending_sessions(replica.tree()).for_each(|session| learning.ask_to_close(session));
+        self.duty = Duty::Learning(learning);
     }
 
     /// Starts serving read-only clients, after the server has been without a leader for some time.
@@ -343,6 +356,10 @@ impl<C: Connection> Node<C> {
         let requesters = common.history.take_requesters();
         let prepared = requesters.filter_map(|requester| requester.bytes);
         prepared.for_each(|bytes| abandoned.add(bytes));
+        if let Duty::Deciding(deciding) = &duty {
+            let closing = deciding.endings.requesters().filter_map(|requester| requester.bytes);
+            closing.for_each(|bytes| abandoned.add(bytes));
+        }
         if let Duty::Learning(learning) = &duty {
             learning.waiting().for_each(|conn| outputs.close(conn, Close::Now));
         }
@@ -481,7 +498,8 @@ impl<C: Connection> Node<C> {
         let tick = Millis((now.mono.0 / config.tick_ms + 1) * config.tick_ms);
         match &self.duty {
             _ if clients.local.is_due(now.mono) => now.mono,
-            Duty::Deciding(_) if clients.sessions.is_due(now.mono) => now.mono,
+            Duty::Deciding(_) if clients.sessions.is_due(now.mono) || self.is_portion_due() => now.mono,
+            Duty::Deciding(deciding) if deciding.is_partly_restored(&self.common) => tick,
             Duty::Deciding(deciding) => tick.min(deciding.sweep.deadline()).max(now.mono),
             // Only the leader expires global sessions and removes containers.
             Duty::Learning(_) | Duty::ReadOnly | Duty::Looking => tick,

@@ -339,6 +339,10 @@ impl Deciding {
         request: &SessionRequest<'_>,
         now: Now,
     ) -> PendingKind {
+        if self.endings.contains(request.session) {
+            // An error transaction would overtake the closeSession transaction, which is not prepared yet.
+            return PendingKind::Refused(ErrorCode::SessionExpired);
+        }
         match self.decide(common, replica, Some(requester), op, request, now) {
             Ok(create2) => PendingKind::Write(create2),
             Err(error) => PendingKind::Refused(error),
@@ -445,6 +449,7 @@ impl Deciding {
         let op = OpCode::from_i32(request.op).ok_or(ErrorCode::Unimplemented)?;
         let is_live = common.clients.sessions.is_live(session);
         match op {
+            OpCode::CreateSession if self.endings.contains(session) => return Err(ErrorCode::SessionExpired),
             OpCode::CreateSession => {
                 let timeout = request.body.first_chunk().ok_or(ErrorCode::MarshallingError)?;
                 let timeout_ms = i32::from_be_bytes(*timeout);

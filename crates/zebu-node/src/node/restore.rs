@@ -3,25 +3,30 @@
 //! [`zebu_tree::Restoration`] determines the necessary changes, and the `Node` turns them into transactions. These are
 //! logged, replicated and applied like any others. As a result, watches fire as usual, and every server ends up with
 //! the same tree.
+//!
+//! The first and last changes set and remove a marker in the tree ([`UnfinishedRestore`]). While the marker exists,
+//! clients can only delete, also after a restart or under another leader.
 
 use alloc::vec::Vec;
 
 use zebu_proto::txn::Txn;
 use zebu_proto::{SessionId, Xid, Zxid};
+use zebu_tree::UnfinishedRestore;
 
-use super::{Duty, Node, Now};
+use super::deciding::Deciding;
+use super::{Common, Duty, Node, Now};
 use crate::connection::Connection;
 use crate::read::Replica;
 
 /// A step in replacing the tree.
 #[derive(Debug)]
 pub enum RestoreStep {
-    /// Refuse client writes from now on. Sessions can still be created and closed.
+    /// Refuse client writes from now on, except deletes. Sessions can still be created and closed.
     Begin,
     /// Apply a batch of transactions to the tree. Each inner vector lists the changes of one transaction. See
-    /// [`zebu_tree::Pending::prepare_exactly`].
+    /// [`zebu_tree::Pending::prepare_exactly`]. The deletion of an ephemeral node first ends its session.
     Change(Vec<Vec<Txn>>),
-    /// Accept client writes again.
+    /// Accept client writes again. If the tree still has the marker, mark the restore as interrupted instead.
     End,
 }
 
@@ -38,24 +43,30 @@ impl<C: Connection> Node<C> {
         let Duty::Deciding(deciding) = &mut self.duty else {
             return None;
         };
-        let history = &mut self.common.history;
+        let common = &mut self.common;
         match step {
             RestoreStep::Begin => deciding.is_restoring = true,
             _ if !deciding.is_restoring => return None,
-            RestoreStep::Change(_) if self.common.refuses_writes => return None,
             RestoreStep::Change(transactions) => {
+                if common.refuses_writes && transactions != [UnfinishedRestore::unmark()] {
+                    return None;
+                }
                 for changes in transactions {
-                    // Like a container deletion, this transaction belongs to no session.
-                    let context = deciding.context(history, SessionId::NONE, Xid(0), &[], true, now);
-                    let record = deciding.pending.prepare_exactly(replica.tree(), &context, changes);
-                    if let Some(record) = record {
-                        deciding.propose(history, record, None);
-                    }
+                    deciding.restore(common, replica, changes, now);
                 }
             }
-            RestoreStep::End => deciding.is_restoring = false,
+            RestoreStep::End => {
+                deciding.is_restoring = false;
+                deciding.note_interruption(common, replica, now);
+            }
         }
-        Some(history.last_prepared)
+        Some(common.history.last_prepared)
+    }
+
+    /// Returns the restore that the applied tree contains only a part of, if there is one.
+    #[must_use]
+    pub const fn unfinished_restore(&self) -> Option<UnfinishedRestore> {
+        self.common.unfinished_restore
     }
 
     /// Returns whether the tree is being restored from a snapshot. A leader abandons the restore if it loses
@@ -65,6 +76,41 @@ impl<C: Connection> Node<C> {
         match &self.duty {
             Duty::Deciding(deciding) => deciding.is_restoring,
             Duty::Looking | Duty::ReadOnly | Duty::Learning(_) => false,
+        }
+    }
+}
+
+impl Deciding {
+    /// Returns whether a restore is running or was interrupted.
+    pub(super) const fn is_partly_restored<C>(&self, common: &Common<C>) -> bool {
+        self.is_restoring || common.unfinished_restore.is_some()
+    }
+
+    /// Prepares one transaction of a restore.
+    fn restore<C: Connection>(&mut self, common: &mut Common<C>, replica: &Replica, changes: Vec<Txn>, now: Now) {
+        for change in &changes {
+            // A client believes that it has its ephemeral nodes for as long as its session lives.
+            if let Txn::Delete { path } = change
+                && let Some(session) = self.pending.ephemeral_owner(replica.tree(), path)
+                && common.clients.sessions.is_live(session)
+            {
+                self.close_session(common, replica, session, Xid(0), None, now);
+            }
+        }
+        // Like a container deletion, this transaction belongs to no session.
+        let context = self.context(&common.history, SessionId::NONE, Xid(0), &[], true, now);
+        if let Some(record) = self.pending.prepare_exactly(replica.tree(), &context, changes) {
+            self.propose(&mut common.history, record, None);
+        }
+    }
+
+    /// Tells all members if the tree is marked by a restore that no longer runs.
+    pub(super) fn note_interruption<C>(&mut self, common: &mut Common<C>, replica: &Replica, now: Now) {
+        let context = self.context(&common.history, SessionId::NONE, Xid(0), &[], true, now);
+        if !self.is_restoring
+            && let Some(record) = self.pending.interrupt_restore(replica.tree(), &context)
+        {
+            self.propose(&mut common.history, record, None);
         }
     }
 }

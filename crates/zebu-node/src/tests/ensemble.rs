@@ -130,7 +130,7 @@ impl Members {
     }
 }
 
-fn begin_leading(bench: &mut Bench, epoch: Epoch) {
+pub(super) fn begin_leading(bench: &mut Bench, epoch: Epoch) {
     let membership = Membership {
         last_seen: Arc::default(),
         is_changing: false,

@@ -2,6 +2,7 @@
 
 mod bench;
 mod catching_up;
+mod closing;
 mod create2;
 mod ensemble;
 mod local;

@@ -2,10 +2,11 @@
 //!
 //! All changes are ordinary transactions: they are logged, are replicated to all servers, and trigger watches. A
 //! separate thread receives the snapshot ([`received`]), compares it with the current tree in batches
-//! ([`zebu_tree::Restoration`]), and sends the changes to the node thread ([`steps`]). Client writes are blocked in the
-//! meantime.
+//! ([`zebu_tree::Restoration`]), and sends the changes to the node thread ([`steps`]). Clients can only read and
+//! delete in the meantime.
 //!
-//! If a restore is interrupted, its changes are only partly applied. The next attempt applies the rest.
+//! If a restore is interrupted, its changes are only partly applied, and a marker in the tree says so
+//! ([`UnfinishedRestore`]). Writes stay blocked until another restore is complete, or an operator calls [`abandon`].
 
 use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
@@ -16,14 +17,16 @@ use tokio::sync::mpsc;
 use zebu_node::RestoreStep;
 use zebu_proto::Zxid;
 use zebu_proto::txn::Txn;
-use zebu_tree::{Difference, Restoration};
+use zebu_tree::{Difference, Restoration, UnfinishedRestore};
 
 use crate::events::{NodeEvent, RestoreRequest};
 use crate::shared::Shared;
 
+mod notice;
 mod received;
 mod steps;
 
+pub(crate) use self::notice::RestoreNotice;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
@@ -34,8 +37,8 @@ const STEP_CHANGES: usize = 256;
 /// A batch of changes is full once it contains this many bytes of node data. Batches are kept small because a leader
 /// disconnects any follower that has too much data queued for it.
 const STEP_BYTES: usize = 1 << 20;
-/// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes expired during the
-/// previous attempt.
+/// Maximum number of attempts to make the tree match the snapshot. A retry is needed only if nodes were deleted
+/// during the previous attempt.
 const ATTEMPTS_MAX: usize = 5;
 /// How often a waiting thread checks whether the server is stopping.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +53,10 @@ pub(crate) struct Restored {
     pub(crate) deleted: usize,
     /// Number of ephemeral nodes in the snapshot.
     pub(crate) left_out: usize,
+    /// Number of nodes that differ from the snapshot, and stay for the ephemeral nodes below them.
+    pub(crate) kept: usize,
+    /// Number of sessions that were ended because their ephemeral nodes were in the snapshot's way.
+    pub(crate) ended_sessions: usize,
 }
 
 impl Restored {
@@ -73,11 +80,13 @@ pub(crate) enum RestoreError {
     #[error("Only the leader restores snapshots, and nothing has changed; send this request to the leader")]
     NotLeading,
     #[error(
-        "The restore was interrupted: {0}. Some changes may have been made; send the same request again to complete them"
+        "The restore was interrupted: {0}. If changes were made, clients cannot write until you send the same request again to complete them, or keep the data as it is with restore?abandon=true"
     )]
     Interrupted(&'static str),
     #[error("The snapshot cannot be stored temporarily, and nothing has changed: {0}")]
     Disk(String),
+    #[error("No restore was interrupted, and nothing has changed")]
+    NotInterrupted,
 }
 
 /// Receives a snapshot and restores the tree from it. The snapshot arrives piece by piece on the channel, followed by
@@ -87,6 +96,9 @@ pub(crate) enum RestoreError {
 /// If the snapshot is not restored completely.
 pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) -> Result<Restored, RestoreError> {
     let wanted = received::receive(shared, portions)?;
+    if wanted.unfinished_restore().is_some() {
+        tracing::warn!("the uploaded snapshot was taken during a restore, so it may mix two states of the data");
+    }
     let restoration = Restoration::new(wanted).map_err(|unfit| RestoreError::Unusable(unfit.to_string()))?;
     let mut work = Work {
         shared,
@@ -95,22 +107,42 @@ pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) 
             ..Restored::default()
         },
         restoration,
-        in_flight: VecDeque::new(),
+        node: Submitter::new(shared),
     };
-    if work.submit(RestoreStep::Begin).and_then(|()| work.finish()).is_err() {
+    if work.node.run(RestoreStep::Begin).is_err() {
         work.compare_only()?;
     } else {
-        let replaced = work.replace();
-        work.in_flight.clear();
-        // Unblock client writes. An error can be ignored: it means that the server's role has changed, which unblocks
-        // the writes anyway.
-        let _ = work.submit(RestoreStep::End).and_then(|()| work.finish());
+        let replaced = work.replace().and_then(|()| work.node.unmark());
+        work.node.end();
         replaced?;
     }
     Ok(Restored {
         last_zxid: shared.replica.read().tree().last_zxid(),
+        kept: work.restoration.kept(),
         ..work.restored
     })
+}
+
+/// Accepts the tree as an interrupted restore has left it, so that clients can write again.
+///
+/// # Errors
+/// If this server does not lead, or no restore was interrupted.
+pub(crate) fn abandon(shared: &Shared) -> Result<Restored, RestoreError> {
+    if !is_marked(shared) {
+        return Err(RestoreError::NotInterrupted);
+    }
+    let mut node = Submitter::new(shared);
+    node.run(RestoreStep::Begin).map_err(|_| RestoreError::NotLeading)?;
+    let unmarked = node.unmark();
+    node.end();
+    unmarked.map(|()| Restored {
+        last_zxid: shared.replica.read().tree().last_zxid(),
+        ..Restored::default()
+    })
+}
+
+fn is_marked(shared: &Shared) -> bool {
+    shared.replica.read().tree().unfinished_restore().is_some()
 }
 
 /// A restore in progress.
@@ -118,48 +150,58 @@ struct Work<'a> {
     shared: &'a Shared,
     restoration: Restoration,
     restored: Restored,
-    /// One completion signal for each batch of changes that the node thread has not finished yet, oldest first.
-    in_flight: VecDeque<Receiver<()>>,
+    node: Submitter<'a>,
 }
 
 impl Work<'_> {
     /// Modifies the tree until it matches the snapshot.
     fn replace(&mut self) -> Result<(), RestoreError> {
         let began = Instant::now();
-        for attempt in 0..ATTEMPTS_MAX {
-            let difference = self.compare()?;
-            if difference.is_empty() {
-                if attempt > 0 {
-                    let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-                    tracing::info!(elapsed_ms, "the snapshot is restored");
-                }
-                return Ok(());
-            }
-            let Difference {
-                created,
-                changed,
-                deleted,
-                log_bytes,
-            } = difference;
-            if attempt == 0 {
-                if !self.shared.disk_room.log_fits(log_bytes) {
-                    return Err(RestoreError::NoRoom("the changes"));
-                }
-                let left_out = self.restored.left_out;
-                tracing::info!(
-                    created,
-                    changed,
-                    deleted,
-                    left_out,
-                    "restoring a snapshot; clients cannot write"
-                );
-            }
-            self.restored.created += created;
-            self.restored.changed += changed;
-            self.restored.deleted += deleted;
-            self.change()?;
+        let mut difference = self.compare()?;
+        if difference.is_empty() {
+            return Ok(());
         }
-        Err(RestoreError::Interrupted("nodes expire as fast as they are created"))
+        let Difference {
+            created,
+            changed,
+            deleted,
+            log_bytes,
+        } = difference;
+        if !self.shared.disk_room.log_fits(log_bytes) {
+            return Err(RestoreError::NoRoom("the changes"));
+        }
+        let left_out = self.restored.left_out;
+        tracing::info!(
+            created,
+            changed,
+            deleted,
+            left_out,
+            "restoring a snapshot; clients can only read and delete"
+        );
+        self.node.run(RestoreStep::Change(vec![UnfinishedRestore::mark()]))?;
+        for (session, path) in self.restoration.displaced() {
+            tracing::warn!(%session, ?path, "ending a session: the snapshot replaces its ephemeral node, or an ancestor of it");
+            self.restored.ended_sessions += 1;
+        }
+        for _ in 0..ATTEMPTS_MAX {
+            self.restored.created += difference.created;
+            self.restored.changed += difference.changed;
+            self.restored.deleted += difference.deleted;
+            self.change()?;
+            difference = self.compare()?;
+            // Do not bring back what clients have deleted since: the consumer of a queue would never let the restore
+            // end. But a parent may have been deleted only because its children were not there yet.
+            if difference.changed + difference.deleted == 0 && !self.restoration.lacks_subtree() {
+                break;
+            }
+        }
+        // Deletes by clients explain missing nodes and ancestors that are no longer needed, but no other difference.
+        if difference.changed > 0 {
+            return Err(RestoreError::Interrupted("some nodes still differ from the snapshot"));
+        }
+        let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        tracing::info!(elapsed_ms, kept = self.restoration.kept(), "the snapshot is restored");
+        Ok(())
     }
 
     /// Changes the tree to match the snapshot, based on the latest comparison of the two. Deletions are applied first.
@@ -169,9 +211,9 @@ impl Work<'_> {
             if changes.is_empty() {
                 break;
             }
-            self.submit(RestoreStep::Change(vec![changes]))?;
+            self.node.submit(RestoreStep::Change(vec![changes]))?;
         }
-        self.finish()?;
+        self.node.finish()?;
         loop {
             let (mut step, mut count, mut bytes) = (Vec::new(), 0, 0);
             while count < STEP_CHANGES
@@ -186,9 +228,9 @@ impl Work<'_> {
             if step.is_empty() {
                 break;
             }
-            self.submit(RestoreStep::Change(step))?;
+            self.node.submit(RestoreStep::Change(step))?;
         }
-        self.finish()
+        self.node.finish()
     }
 
     /// Checks whether the tree already matches the snapshot. Used when this server is not the leader and so cannot
@@ -198,7 +240,7 @@ impl Work<'_> {
         for _ in 0..ATTEMPTS_MAX {
             let last_zxid = || self.shared.replica.read().tree().last_zxid();
             let before = last_zxid();
-            if !self.compare()?.is_empty() {
+            if is_marked(self.shared) || !self.compare()?.is_empty() {
                 break;
             }
             if self.shared.replica.read().tree().last_zxid() == before {
@@ -213,7 +255,7 @@ impl Work<'_> {
         let applied = &self.shared.replica;
         let mut generation = None;
         loop {
-            self.check_service()?;
+            self.node.check_service()?;
             let replica = applied.read();
             if *generation.get_or_insert(applied.tree_generation()) != applied.tree_generation() {
                 return Err(INTERRUPTED);
@@ -223,6 +265,39 @@ impl Work<'_> {
             }
         }
         Ok(self.restoration.difference())
+    }
+}
+
+/// Passes the steps of a restore to the node thread.
+struct Submitter<'a> {
+    shared: &'a Shared,
+    /// One completion signal for each batch of changes that the node thread has not finished yet, oldest first.
+    in_flight: VecDeque<Receiver<()>>,
+}
+
+impl<'a> Submitter<'a> {
+    const fn new(shared: &'a Shared) -> Self {
+        Self {
+            shared,
+            in_flight: VecDeque::new(),
+        }
+    }
+
+    /// Submits a step, and waits until it is applied.
+    fn run(&mut self, step: RestoreStep) -> Result<(), RestoreError> {
+        self.submit(step)?;
+        self.finish()
+    }
+
+    /// Removes the marker of this restore or an earlier one, if the tree has it.
+    fn unmark(&mut self) -> Result<(), RestoreError> {
+        self.run(RestoreStep::Change(vec![UnfinishedRestore::unmark()]))
+    }
+
+    fn end(&mut self) {
+        self.in_flight.clear();
+        // An error means that the node no longer restores, which is the purpose of this step.
+        let _ = self.run(RestoreStep::End);
     }
 
     /// Sends one step of the restore, such as a batch of changes, to the node thread. Blocks while too many earlier

@@ -16,6 +16,7 @@ const PERSISTENT: i32 = 0;
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 const NO_NODE: i32 = -101;
+const NOT_READ_ONLY: i32 = -119;
 
 fn snapshot(address: SocketAddr) -> Vec<u8> {
     let answer = ask(address, "GET /commands/snapshot", SUPER);
@@ -81,7 +82,7 @@ fn restored_data_survives_a_restart() {
     delete(&mut client, "/queue");
     client.call(op::SET_DATA, &set_data("/a", b"after"));
     client.create("/new", b"", PERSISTENT);
-    client.create("/new/child", b"", EPHEMERAL);
+    client.create("/new/child", b"", PERSISTENT);
     client.call(op::GET_DATA, &watch("/a"));
     assert_eq!(counts(&restore(address, &snapshot)), [1, 1, 2, 1]);
 
@@ -187,5 +188,108 @@ fn leader_restores_a_snapshot_on_all_members() {
         let mut client = Client::new(members.address(number), 30_000);
         client.call(op::SYNC, &path("/a")[..6]);
         assert_eq!(data(&mut client, "/a"), Ok(b"before".to_vec()));
+    }
+}
+
+#[test]
+fn holder_of_a_lock_stays_first_in_line() {
+    let (running, address) = start_with_superuser();
+    let [mut holder, mut other] = [(); 2].map(|()| Client::new(running.address, 30_000));
+    holder.create("/taken", b"saved", PERSISTENT);
+    let snapshot = snapshot(address);
+    delete(&mut holder, "/taken");
+    other.create("/taken", b"", EPHEMERAL);
+    holder.create("/app", b"", PERSISTENT);
+    holder.create("/app/lock", b"", PERSISTENT);
+    sequential(&mut holder, "/app/lock/n-");
+    holder.create("/app/lock/n-", b"held", EPHEMERAL | SEQUENTIAL);
+
+    let answer = restore(address, &snapshot);
+    assert_eq!(counts(&answer), [1, 0, 2, 0]);
+    assert_eq!(
+        ["kept", "ended_sessions"].map(|name| answer.json()[name].as_i64()),
+        [Some(2), Some(1)]
+    );
+    assert_eq!(data(&mut holder, "/app/lock/n-0000000001"), Ok(b"held".to_vec()));
+    assert_eq!(sequential(&mut holder, "/app/lock/n-"), "/app/lock/n-0000000002");
+    assert_eq!(data(&mut holder, "/taken"), Ok(b"saved".to_vec()));
+    assert!(other.frame().is_none(), "the session has ended");
+}
+
+#[test]
+fn unknown_parameter_changes_nothing() {
+    let (running, address) = start_with_superuser();
+    let empty = snapshot(address);
+    let mut client = Client::new(running.address, 30_000);
+    client.create("/a", b"", PERSISTENT);
+    for query in [
+        "dry_run=true",
+        "dry_run",
+        "=1",
+        "abandon=false",
+        "abandon=true",
+        "abandon=true&path=/a",
+    ] {
+        let answer = send(address, &format!("POST /commands/restore?{query}"), SUPER, &empty);
+        assert_eq!(answer.status, 400, "{query}");
+    }
+    assert_eq!(ask(address, "POST /commands/restore?abandon=true", SUPER).status, 409);
+    assert_eq!(data(&mut client, "/a"), Ok(Vec::new()));
+}
+
+/// Copies the files of a stopped server as a crash would have left them: without the last record that contains `text`,
+/// and without those after it.
+fn copy_until(from: &Path, to: &Path, text: &[u8]) {
+    const FILE_HEADER: usize = 16;
+    const CHECKSUM: usize = 8;
+    std::fs::create_dir_all(to.join("version-2")).unwrap();
+    for name in ["version-2/snapshot.0", "version-2/log.1"] {
+        std::fs::copy(from.join(name), to.join(name)).unwrap();
+    }
+    let file = to.join("version-2/log.1");
+    let log = std::fs::read(&file).unwrap();
+    let next = |at: &usize| {
+        let length = u32::from_be_bytes(*log.get(at + CHECKSUM..)?.first_chunk()?) as usize;
+        (length > 0).then_some(at + CHECKSUM + 4 + length + 1)
+    };
+    let starts: Vec<usize> = std::iter::successors(Some(FILE_HEADER), next).collect();
+    let has_text = |record: &&[usize]| log[record[0]..record[1]].windows(text.len()).any(|part| part == text);
+    std::fs::write(file, &log[..starts.windows(2).rfind(has_text).unwrap()[0]]).unwrap();
+}
+
+#[test]
+fn crash_during_a_restore_stops_writes_until_an_operator_decides() {
+    let (source, address) = start_with_superuser();
+    Client::new(source.address, 30_000).create("/saved", b"", PERSISTENT);
+    let snapshot = snapshot(address);
+    let (crashed, address) = start_with_superuser();
+    Client::new(crashed.address, 30_000).create("/later", b"", PERSISTENT);
+    assert_eq!(counts(&restore(address, &snapshot)), [1, 0, 1, 0]);
+    let Running { server, dir, .. } = crashed;
+    server.stop();
+
+    for (lost, abandons) in [("/saved", false), ("/saved", true), ("/zebu-restore", false)] {
+        let (running, address) = crate::admin::start_with_port(|config| {
+            config.auth.super_digest = Some(SUPER_DIGEST.into());
+            copy_until(dir.path(), &config.data_dir, lost.as_bytes());
+        });
+        let mut client = Client::new(running.address, 30_000);
+        let write = create("/new", b"", PERSISTENT);
+        assert_eq!(client.call(op::CREATE, &write).err, NOT_READ_ONLY);
+        assert!(
+            data(&mut client, "/zookeeper/zebu-restore")
+                .unwrap()
+                .ends_with(b"interrupted")
+        );
+        assert_eq!(restore(address, b"damaged").status, 400);
+        assert_eq!(client.call(op::CREATE, &write).err, NOT_READ_ONLY);
+        let answer = match abandons {
+            true => ask(address, "POST /commands/restore?abandon=true", SUPER),
+            false => restore(address, &snapshot),
+        };
+        assert_eq!(answer.status, 200, "{answer:?}");
+        assert_eq!(client.call(op::CREATE, &write).err, 0);
+        assert_eq!(data(&mut client, "/saved").is_ok(), !abandons);
+        assert_eq!(data(&mut client, "/zookeeper/zebu-restore"), Err(NO_NODE));
     }
 }

@@ -7,6 +7,7 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{SessionId, StatPersisted, path};
 
 use super::{NodeState, Pending, RequestContext, owner};
+use crate::restore_marker::{RESTORE_MARKER, RUNNING, UnfinishedRestore, is_marker};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
 use crate::{Rights, Tree, digest, quota};
 
@@ -41,6 +42,13 @@ impl Pending {
             _ => Txn::Multi(possible),
         };
         Some(self.record(tree.settings(), context, Ok(txn)))
+    }
+
+    /// Returns the transaction that marks a running restore as interrupted, or `None` if none is marked as running.
+    pub fn interrupt_restore(&mut self, tree: &Tree, context: &RequestContext<'_>) -> Option<TxnRecord> {
+        self.node(tree, RESTORE_MARKER)
+            .filter(|marker| marker.stat.version == RUNNING)?;
+        self.prepare_exactly(tree, context, UnfinishedRestore::interrupt())
     }
 
     /// Records `change` as pending and returns it. Returns `None` if the change cannot be made, for example because the
@@ -82,7 +90,7 @@ impl Pending {
             Txn::Delete { path } => {
                 let is_fixed = matches!(path.as_str(), "" | "/" | SYSTEM | QUOTA | CONFIG);
                 let node = self.node(tree, path)?;
-                if is_fixed || quota::is_fatal(path) || node.children > 0 {
+                if is_fixed || is_marker(path, node.stat.version) || quota::is_fatal(path) || node.children > 0 {
                     return None;
                 }
                 self.remove(tree, zxid, path);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zebu_proto::client::{CreateRequest, Request};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{AclList, CreateMode, OpCode, Owner, RequestedAcl, SessionId, WallMillis, Xid, Zxid};
-use zebu_tree::{Difference, Pending, RequestContext, Restoration, Settings, Tree, Unfit};
+use zebu_tree::{Difference, Pending, RequestContext, Restoration, Settings, Tree, UnfinishedRestore, Unfit};
 
 use crate::agree::Pair;
 use crate::dump::{Dump, NodeDump};
@@ -20,6 +20,8 @@ struct Server {
     pending: Pending,
     in_flight: Vec<TxnRecord>,
     zxid: Zxid,
+    /// The sessions that a real server would have ended.
+    displaced: Vec<SessionId>,
 }
 
 impl Server {
@@ -27,6 +29,7 @@ impl Server {
         Self {
             pending: Pending::new(&tree),
             in_flight: Vec::new(),
+            displaced: Vec::new(),
             zxid: Zxid(tree.last_zxid().0 + 1),
             tree,
         }
@@ -79,7 +82,9 @@ impl Server {
             restoration.begin();
             while !restoration.compare(&self.tree) {}
             let difference = restoration.difference();
+            assert!(first.is_none() || difference.changed == 0, "{difference:?}");
             first.get_or_insert(difference);
+            self.displaced.extend(restoration.displaced().keys());
             if difference.is_empty() {
                 assert!(restoration.next_changes().is_empty());
                 return first.unwrap();
@@ -137,13 +142,19 @@ fn restored_tree_matches_the_snapshot() {
             persistent(&after.nodes, &settings),
         );
         let mut expected = persistent(&expected.nodes, &settings);
-        assert!(new.keys().eq(expected.keys()), "{new:?} {expected:?}");
+        let is_ancestor = |path: &str| {
+            let below = format!("{path}/");
+            after.ephemerals.values().flatten().any(|node| node.starts_with(&below))
+        };
+        for path in new.keys() {
+            assert!(expected.contains_key(path) || is_ancestor(path), "{path}");
+        }
         expected.remove("/zookeeper/config");
         for (path, expected) in &expected {
             let node = &new[path];
             assert_eq!((&node.data, &node.acl), (&expected.data, &expected.acl), "{path}");
             let owner = |node: &NodeDump| settings.owner_rules.owner(node.stored.ephemeral_owner);
-            assert_eq!(owner(node), owner(expected), "{path}");
+            assert!(owner(node) == owner(expected) || is_ancestor(path), "{path}");
             assert_eq!(node.stored.aversion, expected.stored.aversion, "{path}");
             if !path.ends_with("/zookeeper_stats") {
                 assert_eq!(node.stored.version, expected.stored.version, "{path}");
@@ -154,18 +165,20 @@ fn restored_tree_matches_the_snapshot() {
                 None => assert_eq!(node.stored.cversion, wanted, "{path}"),
             }
         }
-        // An ephemeral node must survive the restore unless one of its ancestors is deleted or the snapshot has a node
-        // at the same path.
-        let is_same = |path: &str| {
+        // An ephemeral node must survive the restore unless data of the snapshot would be lost.
+        let can_stay = |path: &str| {
             let owner = |node: &NodeDump| settings.owner_rules.owner(node.stored.ephemeral_owner);
-            matches!((old.get(path), new.get(path)), (Some(old), Some(new)) if owner(old) == owner(new))
+            expected.get(path).is_none_or(|wanted| {
+                [Owner::None, owner(wanted)].contains(&owner(&old[path])) || wanted.stat.data_length == 0
+            })
         };
         for (session, paths) in &before.ephemerals {
             for path in paths {
                 let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-                let stays = !new.contains_key(path) && { parents }.all(is_same);
+                let stays = !new.contains_key(path) && { parents }.all(can_stay);
                 let is_there = after.ephemerals.get(session).is_some_and(|paths| paths.contains(path));
                 assert_eq!(is_there, stays, "{path}");
+                assert!(stays || server.displaced.contains(session), "{path}");
             }
         }
         assert_eq!(after.sessions, before.sessions);
@@ -389,4 +402,52 @@ fn node_that_servers_cannot_have_is_refused() {
     let refused = Restoration::new(loader.finish(Zxid(1)).unwrap()).err();
     let path = "/zookeeper/zookeeper_limits".into();
     assert_eq!(refused, Some(Unfit::Fatal { path }));
+}
+
+#[test]
+fn ephemeral_node_with_the_name_of_the_temporary_child_stays() {
+    let node = "/queue/zebu-child-counter";
+    let mut server = Server::new(loaded(&[("/queue", 0, OPEN), (node, 7, OPEN)]));
+    server.restore(with_used_queue(Settings::default()), &mut Random::new(1));
+    assert_eq!(server.tree.ephemerals(SessionId(7)), [node]);
+    assert_eq!(server.tree.node("/queue").unwrap().stored_stat().cversion, 10);
+}
+
+#[test]
+fn marker_is_neither_restored_nor_deleted_nor_forged() {
+    let marked = || {
+        let mut server = Server::new(Tree::new(Settings::default()));
+        server.change(UnfinishedRestore::mark());
+        server.apply();
+        server
+    };
+    let mut server = marked();
+    assert!(
+        server
+            .restore(Tree::new(Settings::default()), &mut Random::new(1))
+            .is_empty()
+    );
+    assert!(!server.tree.unfinished_restore().unwrap().is_interrupted);
+    server.tree.set_last_zxid(Zxid(1 << 32 | 1));
+    assert!(
+        server.tree.unfinished_restore().unwrap().is_interrupted,
+        "another server leads"
+    );
+
+    let mut server = Server::new(loaded(&[(zebu_tree::RESTORE_MARKER, 0, OPEN)]));
+    assert_eq!(server.tree.unfinished_restore(), None);
+    server.restore(marked().tree, &mut Random::new(1));
+    assert!(server.tree.node(zebu_tree::RESTORE_MARKER).is_none());
+}
+
+#[test]
+fn missing_subtree_is_told_from_missing_leaves() {
+    let nodes = [("/a", 0, OPEN), ("/a/b", 0, OPEN)];
+    for (present, lacks_subtree) in [(0, true), (1, false)] {
+        let mut restoration = Restoration::new(loaded(&nodes)).unwrap();
+        let tree = loaded(&nodes[..present]);
+        while !restoration.compare(&tree) {}
+        assert_eq!(restoration.difference().created, 2 - present);
+        assert_eq!(restoration.lacks_subtree(), lacks_subtree);
+    }
 }

@@ -1,7 +1,7 @@
 //! Restores a snapshot in an ensemble with a zebu leader and Java followers.
 //!
 //! Afterwards, all members must have the same tree and agree with the leader's digests. This must still hold after a
-//! restart.
+//! restart. The same ensemble ends very large sessions, whose transactions no Java leader makes either.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::{SERVES_WITHIN, SUPER_DIGEST, exchange};
+use super::{SERVES_WITHIN, SUPER_DIGEST, exchange, large_session};
 use crate::context::{Context, Tally};
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
@@ -72,6 +72,14 @@ pub(super) fn run(context: &Context) -> Result<Tally> {
     let counts: Value = serde_json::from_slice(&answer)?;
     context.say(&format!("restored: {counts}"));
 
+    // The session lives, so its node and the parent are still there.
+    all(
+        &mut session,
+        &[Op::delete("/new/ephemeral", -1), Op::delete("/new", -1)],
+    )?;
+    for follower in &clients[..LEADER] {
+        large_session::end_through(*follower)?;
+    }
     let mut faults = differences(&wanted, &clients)?;
     let answer = session.must(&Op::create_as("/queue/n-", "", Mode::Sequential))?;
     let is_next = matches!(&answer, Answer::Created { path, .. } if path.ends_with("0000000010"));

@@ -10,7 +10,7 @@ use zebu_http::{Request, StatusCode};
 use super::super::Admin;
 use super::{Answer, ensemble, fields, reply};
 use crate::activity::{self, Activity};
-use crate::restore::{RestoreError, Restored, restore};
+use crate::restore::{RestoreError, Restored, abandon, restore};
 use crate::shared::Shared;
 use crate::thread::guarded;
 
@@ -28,20 +28,36 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
         let error = "Restoring is switched off (admin.restore.enabled)";
         return Answer::failure(StatusCode::SERVICE_UNAVAILABLE, error);
     }
+    let task = match task(&mut request).await {
+        Ok(task) => task,
+        Err(error) => {
+            // A client that is still sending could not read the answer.
+            while let Some(Ok(_)) = request.body.next().await {}
+            return Answer::failure(StatusCode::BAD_REQUEST, error);
+        }
+    };
+    // The rate limit must not keep writes blocked.
+    let is_urgent = task == Task::Abandon || shared.replica.read().tree().unfinished_restore().is_some();
     let turn = admin.restoring.clone().try_acquire_owned();
-    let Some(turn) = turn.ok().filter(|_| admin.restores.is_over()) else {
+    let Some(turn) = turn.ok().filter(|_| is_urgent || admin.restores.is_over()) else {
         shared.stats.admin.restores_limited.add(1);
         let error = "Another snapshot is being restored, or was restored recently; try again later (admin.rateLimiterIntervalInMS)";
         return Answer::failure(StatusCode::TOO_MANY_REQUESTS, error);
     };
-    tracing::info!(client = %request.peer, "receiving a snapshot to restore");
+    match task {
+        Task::Restore => tracing::info!(client = %request.peer, "receiving a snapshot to restore"),
+        Task::Abandon => tracing::info!(client = %request.peer, "asked to abandon an interrupted restore"),
+    }
     let (sender, portions) = mpsc::channel(PORTIONS_AHEAD);
     let (result, has_ended) = oneshot::channel();
     // The restore thread runs to completion even if the client disconnects after sending the snapshot.
     let of_thread = shared.clone();
     let started = guarded(shared, "zebu-restore", move || {
         activity::begin(Activity::Restore);
-        let restored = run(&of_thread, portions);
+        let restored = match task {
+            Task::Restore => run(&of_thread, portions),
+            Task::Abandon => abandon(&of_thread),
+        };
         drop(turn);
         let _ = result.send(restored);
     });
@@ -78,12 +94,39 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
                 ("changed", restored.changed.into()),
                 ("deleted", restored.deleted.into()),
                 ("left_out", restored.left_out.into()),
+                ("kept", restored.kept.into()),
+                ("ended_sessions", restored.ended_sessions.into()),
             ]))
         }
         Ok(Err(error)) => failure(shared, &error),
         Err(_) => Answer::failure(
             StatusCode::INTERNAL_SERVER_ERROR,
             "Internal error; see the server's log",
+        ),
+    }
+}
+
+/// What a request asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Task {
+    Restore,
+    /// Keep the tree as an interrupted restore has left it.
+    Abandon,
+}
+
+/// Reads the parameters. Other commands ignore unknown ones, but here a caller who expects a trial run or a part of the
+/// tree would lose data.
+async fn task(request: &mut Request) -> Result<Task, String> {
+    if let Some((name, _)) = request.query.iter().find(|(name, _)| name != "abandon") {
+        return Err(format!(
+            "The parameter {name:?} is unknown, and nothing has changed; a restore always replaces all data, and its only parameter is abandon=true"
+        ));
+    }
+    match &request.query[..] {
+        [] => Ok(Task::Restore),
+        [(_, value)] if value == "true" && request.body.read(0).await.is_ok() => Ok(Task::Abandon),
+        _ => Err(
+            "Nothing has changed: send either a snapshot without parameters, or abandon=true without a body".to_owned(),
         ),
     }
 }
@@ -108,7 +151,7 @@ fn failure(shared: &Shared, error: &RestoreError) -> Answer {
     let status = match error {
         RestoreError::Unusable(_) | RestoreError::Incomplete => StatusCode::BAD_REQUEST,
         RestoreError::NoRoom(_) => StatusCode::INSUFFICIENT_STORAGE,
-        RestoreError::NotLeading => StatusCode::CONFLICT,
+        RestoreError::NotLeading | RestoreError::NotInterrupted => StatusCode::CONFLICT,
         RestoreError::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,
         RestoreError::Disk(_) => StatusCode::INTERNAL_SERVER_ERROR,
     };
