@@ -116,27 +116,13 @@ impl Store {
 
 impl Shared {
     pub(crate) fn read_epoch(&self, file: EpochFile) -> Result<Option<Epoch>, StoreError> {
-        self.read_epoch_in(file.name())
-    }
-
-    /// Reads the epoch from the file `name`. Returns `None` if the file does not exist.
-    pub(crate) fn read_epoch_in(&self, name: &str) -> Result<Option<Epoch>, StoreError> {
-        let path = self.snapshot_dir.join(name);
-        let Some(number) = read_number(&*self.disk, &path)? else {
-            return Ok(None);
-        };
-        // With `db.autocreate=false`, a Java server with no data uses zxid -1, so it writes -1 to its epoch files.
-        let number = if number == -1 { 0 } else { number };
-        match u32::try_from(number) {
-            Ok(epoch) => Ok(Some(Epoch(epoch))),
-            Err(_) => Err(StoreError::NotANumber { path }),
-        }
+        read_epoch_at(&*self.disk, &self.snapshot_dir.join(file.name()))
     }
 
     pub(crate) fn write_epoch(&self, file: EpochFile, epoch: Epoch) -> Result<(), StoreError> {
-        let (dir, text) = (&self.snapshot_dir, epoch.to_string());
+        let dir = &self.snapshot_dir;
         if file == EpochFile::Accepted {
-            return self.write_whole(dir, file.name(), text.as_bytes());
+            return self.write_whole(dir, file.name(), epoch.to_string().as_bytes());
         }
         // Use one directory sync for both `currentEpoch` and `zebu.expected-log`, because clients are waiting for the
         // new leader.
@@ -144,7 +130,7 @@ impl Shared {
         // A power failure before the sync may lose either update. This is safe, because the leader's transactions are
         // already durable. Recovery ignores a stale `zebu.expected-log`, and raises a stale `currentEpoch` to the epoch
         // of the last transaction.
-        self.replace_unsynced(dir, file.name(), text.as_bytes())?;
+        self.replace_unsynced(dir, file.name(), self.current_epoch_text(epoch)?.as_bytes())?;
         self.renew_expected_log()?;
         self.sync_dir(dir)?;
         self.remove_announcement()
@@ -166,8 +152,27 @@ impl Shared {
     }
 }
 
+/// Reads the epoch in a file. Returns `None` if the file does not exist.
+pub(crate) fn read_epoch_at(disk: &dyn Disk, path: &Path) -> Result<Option<Epoch>, StoreError> {
+    let Some(number) = read_number(disk, path)? else {
+        return Ok(None);
+    };
+    // With `db.autocreate=false`, a Java server with no data uses zxid -1, so it writes -1 to its epoch files.
+    let number = if number == -1 { 0 } else { number };
+    match u32::try_from(number) {
+        Ok(epoch) => Ok(Some(Epoch(epoch))),
+        Err(_) => Err(StoreError::NotANumber { path: path.into() }),
+    }
+}
+
 /// Reads the decimal number on the first line of a file. Returns `None` if the file does not exist.
 fn read_number(disk: &dyn Disk, path: &Path) -> Result<Option<i64>, StoreError> {
+    let number = first_line(disk, path)?.map(|line| line.parse()).transpose();
+    number.map_err(|_| StoreError::NotANumber { path: path.into() })
+}
+
+/// Reads the short first line of a file, without the spaces around it. Returns `None` if the file does not exist.
+pub(crate) fn first_line(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StoreError> {
     let read = |error| StoreError::io("read", path, error);
     if !disk.exists(path).map_err(read)? {
         return Ok(None);
@@ -179,8 +184,5 @@ fn read_number(disk: &dyn Disk, path: &Path) -> Result<Option<i64>, StoreError> 
         .and_then(|file| file.read_at(&mut bytes, 0))
         .map_err(read)?;
     let line = bytes[..count].split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let number = std::str::from_utf8(line).ok().and_then(|line| line.trim().parse().ok());
-    number
-        .map(Some)
-        .ok_or_else(|| StoreError::NotANumber { path: path.into() })
+    Ok(Some(String::from_utf8_lossy(line).trim().to_owned()))
 }

@@ -13,7 +13,7 @@
 //! If the old files were removed first, a history that other servers rely on could be lost. If the old log were kept,
 //! learners could later receive it as part of the new history (ZOOKEEPER-2846).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use zebu_proto::{Epoch, Zxid};
 
@@ -74,14 +74,21 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [file])
     }
 
-    /// Removes the log and all snapshots except `snapshot`.
+    /// Removes the log and all snapshots except `snapshot`. An operator's copies stay where they are, unless a restart
+    /// would prefer them to `snapshot`.
     pub(crate) fn remove_all_but(&self, snapshot: &Path) -> Result<(), StoreError> {
         self.expect_no_log(Zxid::ZERO)?;
         let logs = layout::list_logs(&*self.disk, &self.log_dir)?.into_iter().rev();
         self.remove_in_order(&self.log_dir, logs.map(|log| log.path))?;
         let snapshots = layout::list_snapshots(&*self.disk, &self.snapshot_dir)?;
-        let others = snapshots.into_iter().map(|other| other.path);
-        let others: Vec<PathBuf> = others.filter(|other| other != snapshot).collect();
-        self.remove_in_order(&self.snapshot_dir, others)
+        let (mut others, mut is_preferred) = (Vec::new(), true);
+        for other in snapshots {
+            if other.path == snapshot {
+                is_preferred = false;
+            } else if is_preferred || !other.is_copy() {
+                others.push(other);
+            }
+        }
+        self.discard_snapshots(others)
     }
 }

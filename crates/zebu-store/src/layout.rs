@@ -35,6 +35,7 @@ pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
 
 const LOG_PREFIX: &str = "log.";
 const SNAPSHOT_PREFIX: &str = "snapshot.";
+const SET_ASIDE_PREFIX: &str = "set-aside.";
 const CUT_PREFIX: &str = "cut-from-";
 const CUT_INFIX: &str = "-at-";
 
@@ -128,6 +129,19 @@ impl SnapshotFile {
         suffix.is_some_and(|suffix| [TEMPORARY_SUFFIX_JAVA, TEMPORARY_SUFFIX_1, INSTALL_SUFFIX_1].contains(&suffix))
     }
 
+    /// Returns whether the file has a name that no server gives, such as `snapshot.b3.old`. Such a file belongs to an
+    /// operator: servers can load it, but zebu never deletes it, and does not count it among the snapshots to keep.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        !self.has_final_name() && !self.has_temporary_name()
+    }
+
+    /// Returns a path in the same directory under which no server loads this file.
+    pub(crate) fn set_aside_path(&self) -> PathBuf {
+        let name = file_name(&self.path).unwrap_or_default();
+        self.path.with_file_name(format!("{SET_ASIDE_PREFIX}{name}"))
+    }
+
     /// Returns whether the file name ends in `.zebu-install`, which indicates an interrupted snapshot installation.
     /// Early versions of zebu (format 1) saved a leader's snapshot with this suffix, and removed the suffix only after
     /// deleting all older snapshots and logs.
@@ -188,7 +202,8 @@ pub(crate) fn cut_name(first: Zxid, offset: u64) -> String {
 
 /// Parses a name created by [`cut_name`]. Returns the first zxid of the log file that the bytes were removed from.
 pub(crate) fn parse_cut_name(name: &str) -> Option<Zxid> {
-    let (log, _) = name.strip_prefix(CUT_PREFIX)?.split_once(CUT_INFIX)?;
+    let (log, offset) = name.strip_prefix(CUT_PREFIX)?.split_once(CUT_INFIX)?;
+    offset.parse::<u64>().ok()?;
     parse_log_name(log)
 }
 

@@ -51,5 +51,6 @@ pub use log_part::{LogPart, LogPartReader};
 pub use options::StoreOptions;
 pub use purge::Purged;
 pub use recover::{Cut, Recovered, RecoverySink, SinkError};
+pub use refill::is_partly_refilled;
 pub use snapshot::{Sections, SnapshotDigest, SnapshotWriter};
 pub use store::{DirSizes, Store, UnsyncedDirs};

@@ -108,7 +108,7 @@ pub struct Recovered {
     /// it writes only part of its buffer, and later appends the whole buffer.
     pub rejoined: Vec<Cut>,
     /// Whether the server must write a snapshot before it does anything else. This is the case if the data directory
-    /// was empty or contained only a log.
+    /// was empty or contained only a log, or if the loaded snapshot is an operator's copy.
     pub needs_snapshot: bool,
     /// Whether the server may vote and lead. If false, it must first receive a leader's state. False in two cases:
     /// - The directory is empty, and a new database is not allowed ([`crate::StoreOptions::auto_create_db`]).
@@ -179,8 +179,11 @@ impl Store {
             zxid: recovered.last_zxid,
             source: Arc::new(source),
         })?;
-        if let Some(snapshot) = &mut recovered.snapshot {
-            self.give_final_name(snapshot)?;
+        match &mut recovered.snapshot {
+            // The copy keeps its name, and its owner may remove it at any time.
+            Some(snapshot) if snapshot.is_copy() => recovered.needs_snapshot = true,
+            Some(snapshot) => self.give_final_name(snapshot)?,
+            None => {}
         }
         self.remove_unfinished_snapshots()?;
         self.rejoin(&log, &mut recovered.rejoined)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zebu_proto::Zxid;
@@ -31,6 +32,8 @@ pub(crate) struct Shared {
     pub(crate) snapshot_dir: PathBuf,
     pub(crate) log_dir: PathBuf,
     is_new: bool,
+    /// See [`Store::awaits_refill`].
+    pub(crate) awaits_refill: AtomicBool,
     pub(crate) cached: CachedFiles,
     /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
     /// them again.
@@ -38,6 +41,10 @@ pub(crate) struct Shared {
     /// First zxid of the log file named in `zebu.expected-log`, or `None` if no log file is required. Hold this mutex
     /// while changing `zebu.expected-log`.
     expected_log: Mutex<Option<Zxid>>,
+    /// Zxid of the last transaction that a log writer of this store has flushed.
+    pub(crate) last_flushed: AtomicI64,
+    /// Zxid of the newest snapshot, until `zebu.expected-log` records that the log continues after it. Otherwise 0.
+    pub(crate) unpassed_snapshot: AtomicI64,
     locks: Vec<Box<dyn DiskLock>>,
 }
 
@@ -132,6 +139,9 @@ impl Store {
             snapshot_dir,
             log_dir,
             is_new,
+            awaits_refill: AtomicBool::new(false),
+            last_flushed: AtomicI64::new(0),
+            unpassed_snapshot: AtomicI64::new(0),
             cached: CachedFiles::default(),
             trusted: Mutex::default(),
             expected_log: Mutex::default(),
@@ -273,6 +283,24 @@ impl Shared {
                 _ => {}
             }
             self.sync_dir(dir)?;
+        }
+        Ok(())
+    }
+
+    /// Makes sure that no server loads these snapshots again, in the given order. An operator's copy is renamed, and
+    /// all others are removed.
+    pub(crate) fn discard_snapshots(
+        &self,
+        snapshots: impl IntoIterator<Item = SnapshotFile>,
+    ) -> Result<(), StoreError> {
+        for snapshot in snapshots {
+            if snapshot.is_copy() {
+                let renamed = self.disk.rename(&snapshot.path, &snapshot.set_aside_path());
+                renamed.map_err(|error| StoreError::io("rename", &snapshot.path, error))?;
+                self.sync_dir(&self.snapshot_dir)?;
+            } else {
+                self.remove_in_order(&self.snapshot_dir, [snapshot.path])?;
+            }
         }
         Ok(())
     }

@@ -5,8 +5,6 @@
 //! keeps snapshots that contain removed transactions (ZOOKEEPER-4837), whereas zebu deletes them before it truncates
 //! the log.
 
-use std::path::PathBuf;
-
 use zebu_proto::Zxid;
 
 use crate::log::{self, LogFileReader};
@@ -44,7 +42,7 @@ impl Store {
         let shared = self.shared();
         // Remove the snapshots first. Otherwise, after a crash, a leftover snapshot would restore transactions that are
         // no longer in the log.
-        shared.remove_in_order(&shared.snapshot_dir, tainted)?;
+        shared.discard_snapshots(tainted)?;
         let (kept, later): (Vec<LogFile>, Vec<LogFile>) = logs.into_iter().partition(|log| log.first <= to);
         if let Some(first) = later.first() {
             shared.expect_no_log(first.first)?;
@@ -58,17 +56,17 @@ impl Store {
     }
 
     /// Chooses the snapshot to keep when the log is truncated to zxid `to`: the newest undamaged snapshot that contains
-    /// no later transaction. Returns that snapshot's zxid, and the paths of the snapshots to delete, newest first.
+    /// no later transaction. Returns that snapshot's zxid, and the snapshots to discard, newest first.
     ///
     /// The zxid in the file name is not enough to decide, because a Java server keeps applying transactions while it
     /// writes a snapshot. This method therefore also checks the zxid of the last applied transaction, which ZooKeeper
     /// 3.9 and later store at the end of the file.
-    fn base_for(&self, to: Zxid, snapshots: &[SnapshotFile]) -> Result<(Zxid, Vec<PathBuf>), StoreError> {
+    fn base_for(&self, to: Zxid, snapshots: &[SnapshotFile]) -> Result<(Zxid, Vec<SnapshotFile>), StoreError> {
         let limit = self.options().record_bytes_max;
         let mut tainted = Vec::new();
         for candidate in snapshots {
             if candidate.zxid > to {
-                tainted.push(candidate.path.clone());
+                tainted.push(candidate.clone());
                 continue;
             }
             match snapshot::verify(&*self.shared().disk, candidate, limit) {
@@ -78,7 +76,7 @@ impl Store {
                     self.shared().sync_file(&candidate.path)?;
                     return Ok((candidate.zxid, tainted));
                 }
-                Ok(_) => tainted.push(candidate.path.clone()),
+                Ok(_) => tainted.push(candidate.clone()),
                 // A damaged snapshot need not be deleted: it cannot be loaded, so it cannot bring back truncated
                 // transactions.
                 Err(_) => {}

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod chain;
+mod copies;
 mod crash;
 mod damage;
 mod directories;
@@ -12,6 +13,7 @@ mod java_start;
 mod log_part;
 mod newest_log;
 mod permissions;
+mod refill;
 mod round_trip;
 mod support;
 mod twin;
