@@ -144,6 +144,7 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn learner_lost(&mut self, out: &mut O, id: LearnerId) -> Result<(), Stopped> {
+        self.room_reports.forget(id);
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
@@ -178,6 +179,7 @@ impl<O: Outside> Member<O> {
                 return Ok(());
             }
             match run {
+                [message] if self.take_report(id, message) => {}
                 [LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }]
                     if self.peer.members().is_dynamic()
                         && info.config_version > Some(self.peer.members().committed().version) =>
@@ -266,6 +268,12 @@ impl<O: Outside> Member<O> {
                 self.propose(out)?;
                 self.sync(out, SyncFor::Learner(id))
             }
+            LearnerMessage::Request { op, body, .. } if self.is_refusal_too_many(out, id, *op, body) => self
+                .refuse_learner(
+                    out,
+                    id,
+                    "no disk space is left to refuse the writes of the learner's clients",
+                ),
             LearnerMessage::Request {
                 session,
                 cxid,
@@ -290,7 +298,7 @@ impl<O: Outside> Member<O> {
 
     pub(crate) fn refuse_learner(&mut self, out: &mut O, id: LearnerId, why: &'static str) -> Result<(), Stopped> {
         out.close_learner(id, why);
-        self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
+        self.learner_lost(out, id)
     }
 
     // Performs an action that the replication state machine (`Peer`) has requested while this server is the leader.
@@ -307,6 +315,7 @@ impl<O: Outside> Member<O> {
                     );
                 });
             }
+            LeaderEffect::SaveAcceptedEpoch(_) if self.gives_up_for_room(out) => {}
             LeaderEffect::SaveAcceptedEpoch(epoch) => {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
@@ -322,7 +331,10 @@ impl<O: Outside> Member<O> {
                 self.commit(out)?;
                 out.send_tree(id);
             }
-            LeaderEffect::Close(id, why) => out.close_learner(id, why),
+            LeaderEffect::Close(id, why) => {
+                self.room_reports.forget(id);
+                out.close_learner(id, why);
+            }
             LeaderEffect::Established(epoch) => self.serve_epoch(out, MemberRole::Leader, epoch),
             LeaderEffect::Commit(zxid) => {
                 self.node.committed(zxid);

@@ -15,6 +15,7 @@ use crate::fault::Fault;
 use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
+use crate::room::REPORTS_ROOM;
 
 /// The state of a follower or observer. The type parameter `R` is `Outside::ReceivedTree`.
 #[derive(Debug)]
@@ -148,6 +149,7 @@ impl<O: Outside> Member<O> {
                 self.revalidated(out, session, valid);
                 return Ok(());
             }
+            LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
             LeaderMessage::Sync => {
                 self.sync_answered(out);
                 return Ok(());
@@ -210,6 +212,7 @@ impl<O: Outside> Member<O> {
         match effect {
             LearnerEffect::Connect(leader) => self.connect_to(out, leader),
             LearnerEffect::Send(message) => self.send_to_leader(out, message),
+            LearnerEffect::SaveAcceptedEpoch(_) if self.gives_up_for_room(out) => {}
             LearnerEffect::SaveAcceptedEpoch(epoch) => {
                 out.save_accepted_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
@@ -298,8 +301,12 @@ impl<O: Outside> Member<O> {
     }
 
     fn send_to_leader(&mut self, out: &mut O, mut message: LearnerMessage<Bytes>) {
-        if let LearnerMessage::Ping { sessions, .. } = &mut message {
-            *sessions = self.active_sessions(out);
+        match &mut message {
+            LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
+            LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
+                info.protocol_version |= REPORTS_ROOM;
+            }
+            _ => {}
         }
         out.send_to_leader(&message);
     }

@@ -32,6 +32,7 @@ mod membership;
 mod messages;
 mod observers;
 mod outside;
+mod room;
 mod routes;
 mod settling;
 mod without_log;

@@ -19,15 +19,11 @@ use crate::fault::Fault;
 use crate::leading::Leading;
 use crate::learning::Learning;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
+use crate::room::{FullDisk, RoomReports};
 use crate::routes::Master;
 use crate::settling::{Looking, Settling};
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
-
-/// How long a leader with a nearly full disk waits before retrying a leadership handover, in milliseconds. A quick
-/// retry would be pointless: if the same server was re-elected, then the other servers either have full disks too or
-/// cannot form a quorum without it.
-const HANDOVER_RETRY_MS: u64 = 10 * 60 * 1000;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
 const LAST_ANSWERS_MS_MAX: u64 = 1000;
@@ -95,8 +91,8 @@ pub struct Member<O: Outside> {
     pub(crate) ending: Option<Ending>,
     /// Whether any client has connected, disconnected or sent a request since the last call to `Member::turn`.
     had_client_input: bool,
-    /// Time at which this server last handed over its leadership because its disk was nearly full.
-    pub(crate) handed_over_at: Option<Millis>,
+    pub(crate) room_reports: RoomReports,
+    pub(crate) full_disk: FullDisk,
     punctuality: Punctuality,
     #[cfg(feature = "faults")]
     fault: Option<Fault>,
@@ -147,7 +143,8 @@ impl<O: Outside> Member<O> {
             connections: 0,
             ending: None,
             had_client_input: false,
-            handed_over_at: None,
+            room_reports: RoomReports::default(),
+            full_disk: FullDisk::default(),
             punctuality: Punctuality::default(),
             config,
             #[cfg(feature = "faults")]
@@ -560,32 +557,6 @@ impl<O: Outside> Member<O> {
             Effect::ConfigProposed(config) => return self.config_seen(out, &config),
             Effect::ConfigCommitted(config) => return self.config_activated(out, &config),
             Effect::Settle { why, must_reload } => return self.settle(out, why, must_reload),
-        }
-        Ok(())
-    }
-
-    /// Refuses writes if this server's disk is nearly full. A leader first tries to hand over to another server, which
-    /// may have enough space.
-    fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
-        if out.host().has_room() {
-            self.node.refuse_writes(false);
-            // The disk has space, so clear the handover cooldown. If the disk fills up again, an immediate leadership
-            // handover is worth trying, because the other servers may have freed space since the last attempt.
-            self.handed_over_at = None;
-            return Ok(());
-        }
-        let now = out.host().mono();
-        let leader = self.peer.as_leader();
-        let has_follower = leader.is_some_and(|leader| leader.synced().any(|(_, is_observer)| !is_observer));
-        let is_handing_over = leader.is_some_and(Leader::is_handing_over);
-        let tried_recently = self.handed_over_at.is_some_and(|at| now.since(at) < HANDOVER_RETRY_MS);
-        let hands_over = has_follower && !tried_recently && self.node.role() == NodeRole::Leading;
-        // The disk is nearly full, so reject writes, unless leadership is being handed over. In that case, the next
-        // leader may have room for them.
-        self.node.refuse_writes(!is_handing_over && !hands_over);
-        if hands_over {
-            self.handed_over_at = Some(now);
-            self.ask_peer(out, Peer::hand_over)?;
         }
         Ok(())
     }

@@ -1,20 +1,17 @@
 //! The transition between roles: a server stops serving clients, finishes writing its history to disk, and looks for a
 //! leader.
 
-use zebu_node::{Close, Host, Node, NodeRole, Now, Outputs as _, Replica, Stopped};
+use zebu_node::{Close, Host, Node, NodeRole, Now, Outputs as _, Replica, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
 use zebu_zab::RecentHistory;
 
 use crate::fault::Fault;
 use crate::member::{Conn, Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
+use crate::room::RoomReports;
 
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
-
-/// Minimum interval, in milliseconds, between two leadership handovers caused by a nearly full disk. Applies if the
-/// earlier handover succeeded in making this server a follower. Otherwise the longer `HANDOVER_RETRY_MS` applies.
-const NEXT_HANDOVER_MS: u64 = 60 * 1000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
 #[derive(Debug, Default)]
@@ -36,7 +33,6 @@ impl<O: Outside> Member<O> {
     /// Stops leading, following or observing. Disconnects the clients and prepares for the next election.
     pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
-        let role = self.role;
         // Send the replies for committed transactions before disconnecting the clients. Some may still be unsent,
         // because a leader that is handing over steps down as soon as its last transaction commits.
         self.commit(out)?;
@@ -55,12 +51,7 @@ impl<O: Outside> Member<O> {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
             out.host().mono().plus(delay_ms)
         });
-        let now = out.host().mono();
-        if role == MemberRole::Follower && self.handed_over_at.is_some_and(|at| now.since(at) >= NEXT_HANDOVER_MS) {
-            // This server has been a follower since it handed over leadership for lack of disk space, so that handover
-            // succeeded. Clear the cooldown, so that the server can hand over again if it is re-elected.
-            self.handed_over_at = None;
-        }
+        self.room_reports = RoomReports::default();
         self.duty = Duty::Settling(Settling {
             must_reload,
             not_before,
@@ -84,6 +75,9 @@ impl<O: Outside> Member<O> {
         if self.node.is_logging() || self.ending.is_some() {
             return Ok(());
         }
+        if !out.host().room().may_join() {
+            return Ok(());
+        }
         let must_reload = settling.must_reload || self.has(Fault::ReadsAgain);
         if must_reload {
             let recent = self.reload(out, None)?;
@@ -99,7 +93,7 @@ impl<O: Outside> Member<O> {
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
         // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
-        self.peer.yield_leadership(!out.host().has_room());
+        self.peer.yield_leadership(out.host().room().disk > Shortage::None);
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let read_only_at = out.host().mono().plus(grace_ms);
         self.duty = Duty::Looking(Looking {

@@ -9,6 +9,7 @@ use crate::log_batch::LogBatch;
 use crate::node::Now;
 use crate::node::requests::Abandoned;
 use crate::read::Replica;
+use crate::room::{Room, Shortage};
 use crate::session::Expired;
 use crate::watch::WatchTable;
 
@@ -54,10 +55,19 @@ pub trait Host {
     /// If the log cannot be written. This error is fatal.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped>;
 
-    /// Returns whether the disk has room for more client writes. If not, a leader or standalone server refuses writes,
-    /// but a learner still logs its leader's proposals.
+    /// Returns whether the disk has room for more client writes. A host that knows more overrides [`Host::room`].
     fn has_room(&self) -> bool {
         true
+    }
+
+    /// Returns the disk space and memory that the server has left.
+    fn room(&self) -> Room {
+        let disk = if self.has_room() {
+            Shortage::None
+        } else {
+            Shortage::Disk
+        };
+        Room { disk, ..Room::PLENTY }
     }
 
     /// Reports that transactions were applied or requests were answered.

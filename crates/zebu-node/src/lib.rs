@@ -27,6 +27,7 @@ mod node;
 mod output;
 mod punctuality;
 mod read;
+mod room;
 mod session;
 mod watch;
 
@@ -44,6 +45,7 @@ pub use node::{LearnerKey, Node, NodeConfig, NodeRole, Now, PendingConnect};
 pub use output::{Chunk, Mark, Rope};
 pub use punctuality::Punctuality;
 pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed};
+pub use room::{DiskState, MemoryShares, MemoryUse, Room, Shortage, SinceSnapshot, Volume};
 pub use session::{Expired, SessionHandle, SessionTracker, bucket_end};
 pub use watch::{Fired, Swept, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};
 pub use zebu_tree::{Divergence, Listing};

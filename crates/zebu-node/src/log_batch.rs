@@ -39,6 +39,12 @@ impl LogBatch {
         self.bytes.len()
     }
 
+    /// Returns the size of the records in a log file, where each has a checksum, a length and an end mark.
+    #[must_use]
+    pub fn disk_bytes(&self) -> u64 {
+        (self.byte_len() + (8 + 4 + 1) * self.len()) as u64
+    }
+
     /// Returns the transactions in serialized form, each with its zxid.
     pub fn records(&self) -> impl Iterator<Item = (Zxid, &[u8])> + '_ {
         self.records_from(0, 0)

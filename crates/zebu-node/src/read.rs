@@ -16,6 +16,7 @@ use zebu_tree::{LONG_LIST, Listing, NodeView, Tree, access};
 use crate::auth;
 use crate::connection::Connection;
 use crate::output::Rope;
+use crate::room::MemoryShares;
 use crate::watch::{WatchMode, WatchTable, event_frame};
 
 /// This server's copy of the tree, as of the last applied transaction.
@@ -24,6 +25,8 @@ pub struct Replica {
     is_serving: bool,
     /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
+    /// Bounds the watches that readers add.
+    memory: MemoryShares,
 }
 
 /// Gives readers access to the watches.
@@ -74,6 +77,9 @@ const WATCHES_PER_PORTION: usize = 256;
 pub struct WatchesResumed {
     /// Whether the request has been answered.
     pub is_answered: bool,
+    /// Whether there was no memory for the watches. The connection must then be closed: clients ignore the reply to this
+    /// request, and would wait for events that never come.
+    pub is_refused: bool,
     /// Number of watch events that the client missed while it was disconnected. They are written to the output before
     /// the reply.
     pub events: usize,
@@ -82,6 +88,12 @@ pub struct WatchesResumed {
 }
 
 impl WatchesResumed {
+    /// Returns what happens to the connection once the request has been answered.
+    #[must_use]
+    pub const fn after(&self) -> After {
+        if self.is_refused { After::Close } else { After::Open }
+    }
+
     /// Adds the event totals from another call.
     pub const fn add(&mut self, other: Self) {
         self.events += other.events;
@@ -100,7 +112,13 @@ impl Replica {
             tree,
             is_serving: true,
             led_from: AtomicI64::new(0),
+            memory: MemoryShares::UNLIMITED,
         }
+    }
+
+    /// Limits the memory for watches. At the limit, a read that would add a watch fails with `NotReadOnly`.
+    pub const fn limit_memory(&mut self, memory: MemoryShares) {
+        self.memory = memory;
     }
 
     /// Returns whether clients may read the tree. Reads can be unsafe while the server has no leader, because the tree
@@ -169,11 +187,12 @@ impl Replica {
         };
         if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
             let mut position = LostWatchesPosition::default();
-            while !self
-                .read_set_watches(watches, reader, xid, op.code(), body, &mut position, out)
-                .is_answered
-            {}
-            return After::Open;
+            loop {
+                let resumed = self.read_set_watches(watches, reader, xid, op.code(), body, &mut position, out);
+                if resumed.is_answered {
+                    return resumed.after();
+                }
+            }
         }
         let answered = match Request::decode(op, body) {
             Ok(request) => self.answer(watches, reader, xid, &request, out),
@@ -255,7 +274,13 @@ impl Replica {
                 return false;
             }
             if *watch {
-                watches.lock().add_child(reader.conn, path, WatchMode::Standard);
+                match self.with_room(watches, reader) {
+                    Ok(mut watches) => watches.add_child(reader.conn, path, WatchMode::Standard),
+                    Err(error) => {
+                        out.reply(ReplyHeader::error(xid, self.tree.last_zxid(), error), |_| {});
+                        return true;
+                    }
+                }
             }
             out.reply(ReplyHeader::ok(xid, self.tree.last_zxid()), |out| {
                 out.length(node.children_count() as usize);
@@ -284,7 +309,8 @@ impl Replica {
             Request::GetData { path, watch } => {
                 let node = self.readable(reader, path)?;
                 if *watch {
-                    watches.lock().add_data(reader.conn, path, WatchMode::Standard);
+                    self.with_room(watches, reader)?
+                        .add_data(reader.conn, path, WatchMode::Standard);
                 }
                 out.reply(ok, |out| {
                     out.value(node.data());
@@ -349,7 +375,7 @@ impl Replica {
             }),
             Request::AddWatch { path, mode } => {
                 let mode = mode.ok_or(ErrorCode::MarshallingError)?;
-                let mut watches = watches.lock();
+                let mut watches = self.with_room(watches, reader)?;
                 match mode {
                     AddWatchMode::Persistent => {
                         watches.add_data(reader.conn, path, WatchMode::Persistent);
@@ -390,6 +416,20 @@ impl Replica {
         Ok(())
     }
 
+    /// Locks the watch table, if there is memory for another watch of this client.
+    fn with_room<C: Connection>(
+        &self,
+        watches: &impl WatchAccess<C>,
+        reader: &Reader<'_, C>,
+    ) -> Result<impl DerefMut<Target = WatchTable<C>>, Refusal> {
+        let bytes_max = self.memory.watch_bytes(self.tree.memory_bytes());
+        let watches = watches.lock();
+        match watches.has_room(reader.conn.id(), bytes_max) {
+            true => Ok(watches),
+            false => Err(ErrorCode::NotReadOnly),
+        }
+    }
+
     /// Returns the node, if it exists and the client may read it.
     #[inline]
     fn readable<C>(&self, reader: &Reader<'_, C>, path: &str) -> Result<NodeView<'_>, Refusal> {
@@ -414,7 +454,8 @@ impl Replica {
             check(node, Perms::READ, reader.ids)?;
         }
         if watch {
-            watches.lock().add_data(reader.conn, path, WatchMode::Standard);
+            self.with_room(watches, reader)?
+                .add_data(reader.conn, path, WatchMode::Standard);
         }
         node.ok_or(ErrorCode::NoNode)
     }
@@ -428,7 +469,8 @@ impl Replica {
     ) -> Result<NodeView<'_>, Refusal> {
         let node = self.readable(reader, path)?;
         if watch {
-            watches.lock().add_child(reader.conn, path, WatchMode::Standard);
+            self.with_room(watches, reader)?
+                .add_child(reader.conn, path, WatchMode::Standard);
         }
         Ok(node)
     }
@@ -519,6 +561,9 @@ impl Replica {
         let resumed = op.and_then(|op| self.set_watches(watches, reader, op, body, position, out).ok());
         let header = match resumed {
             Some(resumed) if !resumed.is_answered => return resumed,
+            Some(resumed) if resumed.is_refused => {
+                ReplyHeader::error(xid, self.tree.last_zxid(), ErrorCode::NotReadOnly)
+            }
             Some(_) => ReplyHeader::ok(xid, self.tree.last_zxid()),
             None => ReplyHeader::error(xid, self.tree.last_zxid(), ErrorCode::MarshallingError),
         };
@@ -543,8 +588,11 @@ impl Replica {
         out: &mut Rope,
     ) -> Result<WatchesResumed, DecodeError> {
         let mut lost = LostWatches::from(op, body, *position)?;
-        let mut watches = watches.lock();
         let mut resumed = WatchesResumed::default();
+        let Ok(mut watches) = self.with_room(watches, reader) else {
+            (resumed.is_answered, resumed.is_refused) = (true, true);
+            return Ok(resumed);
+        };
         for _ in 0..WATCHES_PER_PORTION {
             let Some((kind, path)) = lost.next_path()? else {
                 resumed.is_answered = true;

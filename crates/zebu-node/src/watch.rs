@@ -24,6 +24,7 @@ use zebu_tree::{Change, Rights, Settings};
 use self::table::{Hashed, NONE, Table, Unused};
 use crate::connection::{ConnId, Connection, Outputs};
 
+mod memory;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -93,6 +94,8 @@ pub struct WatchTable<C> {
     /// Number of recursive watches, including those on closed connections.
     recursive: usize,
     fired: WatchesFired,
+    /// Total length of the watched paths.
+    path_bytes: usize,
 }
 
 /// A connection with watches.
@@ -299,6 +302,7 @@ impl<C: Connection> WatchTable<C> {
             child_watches: 0,
             recursive: 0,
             fired: WatchesFired::default(),
+            path_bytes: 0,
         }
     }
 
@@ -328,6 +332,7 @@ impl<C: Connection> WatchTable<C> {
         });
         let hash = low(self.hash.hash_one(path));
         let path = self.find_path(hash, path).unwrap_or_else(|| {
+            self.path_bytes += path.len();
             let text = path.into();
             let first = [NONE; 3];
             self.paths.insert(Path { text, hash, first })
@@ -428,7 +433,9 @@ impl<C: Connection> WatchTable<C> {
         if self.paths.get(watch.path).is_some_and(is_watched) {
             return None;
         }
-        self.paths.remove(watch.path)
+        let path = self.paths.remove(watch.path)?;
+        self.path_bytes -= path.text.len();
+        Some(path)
     }
 
     /// Updates the watch and path counters for one added or removed watch. Call this before inserting a watch into the

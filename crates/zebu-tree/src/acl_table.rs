@@ -17,6 +17,8 @@ pub(crate) struct AclTable {
     by_list: SeededMap<AclList, u32>,
     entries: Vec<Option<Entry>>,
     free: Vec<u32>,
+    /// Estimate of the memory that the ACLs take.
+    pub(crate) bytes: usize,
 }
 
 struct Entry {
@@ -30,6 +32,7 @@ impl AclTable {
             by_list: SeededMap::with_hasher(FixedState::with_seed(seed)),
             entries: alloc::vec![None],
             free: Vec::new(),
+            bytes: 0,
         }
     }
 
@@ -44,6 +47,7 @@ impl AclTable {
             }
             return number;
         }
+        self.bytes += memory_bytes(list);
         let entry = Some(Entry {
             rights: Rights::new(list.clone(), self.by_list.hasher()),
             nodes: 1,
@@ -70,6 +74,7 @@ impl AclTable {
         let Some(entry) = slot else { return };
         entry.nodes -= 1;
         if entry.nodes == 0 {
+            self.bytes -= memory_bytes(entry.rights.list());
             self.by_list.remove(entry.rights.list());
             *slot = None;
             self.free.push(number);
@@ -117,4 +122,11 @@ impl AclTable {
                 .map(|entry| (Self::snapshot_key(number), entry.rights.list()))
         })
     }
+}
+
+/// Estimates the memory for one ACL in the table. Entries count twice, because a long ACL has an index.
+fn memory_bytes(list: &AclList) -> usize {
+    let entries = list.entries().unwrap_or_default().iter();
+    let bytes = entries.map(|entry| size_of_val(entry) + entry.id.scheme.len() + entry.id.id.len());
+    2 * (size_of::<Entry>() + bytes.sum::<usize>())
 }

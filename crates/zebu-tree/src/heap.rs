@@ -42,6 +42,8 @@ pub(crate) struct Heap {
     vacant: Vec<u32>,
     large: Vec<Option<Box<[u8]>>>,
     large_vacant: Vec<u32>,
+    /// Total size of the blocks in use.
+    used_bytes: usize,
 }
 
 struct Page {
@@ -65,7 +67,13 @@ impl Heap {
             vacant: Vec::new(),
             large: Vec::new(),
             large_vacant: Vec::new(),
+            used_bytes: 0,
         }
+    }
+
+    /// Returns the total size of the blocks in use.
+    pub(crate) const fn used_bytes(&self) -> usize {
+        self.used_bytes
     }
 
     /// Stores bytes in a new block.
@@ -77,6 +85,7 @@ impl Heap {
         let Some(class) = class(bytes.len()) else {
             return self.insert_large(bytes);
         };
+        self.used_bytes += class_bytes(class);
         let page = self.page_with_room(class);
         let index = self.pages[page].take(class_bytes(class));
         self.pages[page].block_mut(index, class_bytes(class))[..bytes.len()].copy_from_slice(bytes);
@@ -129,6 +138,7 @@ impl Heap {
 
     /// Frees a block.
     pub(crate) fn remove(&mut self, block: Block) {
+        self.used_bytes -= self.bytes(block).len();
         if block.0 & LARGE != 0 {
             self.large[(block.0 & !LARGE) as usize] = None;
             self.large_vacant.push(block.0 & !LARGE);
@@ -154,6 +164,7 @@ impl Heap {
     }
 
     fn insert_large(&mut self, bytes: &[u8]) -> Block {
+        self.used_bytes += bytes.len();
         let bytes = Some(bytes.into());
         let at = match self.large_vacant.pop() {
             Some(at) => {

@@ -70,6 +70,14 @@ impl Nodes {
         self.slots.used
     }
 
+    /// Estimates the memory that the nodes take, in bytes.
+    pub(crate) const fn memory_bytes(&self) -> usize {
+        // A node has about two places in its parent's table of children. Allocators round a value up by an eighth on
+        // average.
+        let per_node = size_of::<Link>() + 2 * size_of::<Slot>();
+        self.len() * per_node + self.heap.used_bytes() + self.values.bytes + self.values.bytes / 8
+    }
+
     /// Returns the number of descendants of the node in slot `top`. A child always has a higher slot number than its
     /// parent, so one pass over the slots after `top` finds them all. The pass is fast, because slots are contiguous in
     /// memory.
@@ -398,6 +406,8 @@ impl Kept {
 struct Values {
     values: Vec<Value>,
     vacant: Vec<u32>,
+    /// Total length of the values.
+    bytes: usize,
 }
 
 impl Values {
@@ -406,6 +416,7 @@ impl Values {
     }
 
     fn insert(&mut self, value: Value) -> u32 {
+        self.bytes += value.len();
         if let Some(number) = self.vacant.pop() {
             self.values[number as usize] = value;
             return number;
@@ -415,6 +426,7 @@ impl Values {
     }
 
     fn remove(&mut self, number: u32) {
+        self.bytes -= self.get(number).len();
         self.values[number as usize] = Value::NULL;
         self.vacant.push(number);
     }

@@ -162,6 +162,14 @@ impl Tree {
         self.data_bytes
     }
 
+    /// Estimates the memory that the tree takes, in bytes. The estimate depends on the content and not on how it came
+    /// about, so it is nearly the same on all servers and after a restart.
+    #[must_use]
+    pub fn memory_bytes(&self) -> u64 {
+        let indexed = self.ephemeral_count + self.containers.len() + self.ttl_nodes.len();
+        (self.nodes.memory_bytes() + self.acls.bytes + 3 * size_of::<Slot>() * indexed) as u64
+    }
+
     /// Returns the number of nodes whose ACL was missing from the loaded snapshot and has not been set since. Only
     /// superusers can access these nodes. See [`Loader`](crate::Loader).
     #[must_use]

@@ -20,6 +20,8 @@ pub(super) struct Client<C> {
     /// result of a request on this connection.
     pub(super) since: Zxid,
     pub(super) queue: VecDeque<Queued>,
+    /// Whether a request was left out ([`PendingKind::CutOff`]). No later request of the connection may take effect.
+    pub(super) is_cut_off: bool,
 }
 
 impl<C> Client<C> {
@@ -87,6 +89,7 @@ impl<C: Connection> Clients<C> {
             conn: conn.clone(),
             since: last,
             queue: VecDeque::new(),
+            is_cut_off: false,
         });
         let key = match self.free.pop() {
             Some(key) => {

@@ -211,6 +211,7 @@ impl<C: Connection> Node<C> {
             return Ok(None);
         };
         self.common.history.is_logging = true;
+        self.common.log_room_bytes = self.common.log_room_bytes.saturating_sub(batch.disk_bytes());
         Ok(host.log(batch)?.and_then(|batch| self.logged(batch)))
     }
 
@@ -268,6 +269,11 @@ impl<C: Connection> Node<C> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn commit_alone<H: Host<Conn = C>>(&mut self, host: &mut H) -> Result<(), Stopped> {
+        let room = host.room();
+        self.limit_writes(room.shortage(), room.log_bytes);
+        if room.wants_txn {
+            self.advance_zxid(host.now());
+        }
         if let Some(last) = self.write_log(host)? {
             self.committed(last);
         }
@@ -497,6 +503,7 @@ impl<C: Connection> Common<C> {
             PendingKind::Read { .. }
             | PendingKind::Sync { .. }
             | PendingKind::Refused(_)
+            | PendingKind::CutOff
             | PendingKind::CloseLocal
             | PendingKind::EarlierWrites { .. }
             | PendingKind::Dropped => {
@@ -551,6 +558,7 @@ impl<C: Connection> Common<C> {
                 PendingKind::Refused(error) => outputs.send(conn, |rope| {
                     rope.reply(ReplyHeader::error(queued.xid, zxid, *error), |_| {});
                 }),
+                PendingKind::CutOff => after = After::Close,
                 PendingKind::CloseLocal => {
                     outputs.send(conn, |rope| rope.reply(ReplyHeader::ok(queued.xid, zxid), |_| {}));
                     after = After::Close;
@@ -565,7 +573,10 @@ impl<C: Connection> Common<C> {
                 conn,
                 Answered {
                     op: queued.op,
-                    is_refused: matches!(queued.kind, PendingKind::Refused(_) | PendingKind::Dropped),
+                    is_refused: matches!(
+                        queued.kind,
+                        PendingKind::Refused(_) | PendingKind::CutOff | PendingKind::Dropped
+                    ),
                     xid: queued.xid,
                     zxid,
                     received: queued.received,

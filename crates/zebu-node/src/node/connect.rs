@@ -12,6 +12,7 @@ use super::requests::{PendingKind, Queued, Requester};
 use super::{Common, Duty, Node, Now, PendingConnect};
 use crate::connection::{Close, Connection, Outputs};
 use crate::read::Replica;
+use crate::room::Shortage;
 use crate::session::SessionHandle;
 
 impl<C: Connection> Node<C> {
@@ -44,6 +45,9 @@ impl<C: Connection> Node<C> {
             Duty::ReadOnly => self.connect_to_read(conn, request, timeout_ms, now, outputs),
             Duty::Deciding(_) | Duty::Learning(_) if is_new && makes_local => {
                 self.create_local_session(conn, request, timeout_ms, now, outputs);
+            }
+            Duty::Deciding(_) | Duty::Learning(_) if is_new && common.shortage() == Shortage::Exhausted => {
+                outputs.close(conn, Close::Now);
             }
             Duty::Deciding(deciding) if is_new => {
                 let (session, requester) = common.begin_session(conn, request, now);

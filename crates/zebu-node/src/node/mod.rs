@@ -28,6 +28,7 @@ use crate::container::ContainerConfig;
 use crate::host::Host;
 use crate::log_batch::LogBatch;
 use crate::read::Replica;
+use crate::room::Shortage;
 use crate::session::SessionTracker;
 
 mod clients;
@@ -40,6 +41,7 @@ pub(crate) mod forwarded;
 pub(crate) mod learn;
 mod local;
 pub(crate) mod reconfig;
+mod refusal;
 pub(crate) mod requests;
 pub(crate) mod restore;
 mod sessions_in_flight;
@@ -147,8 +149,10 @@ struct Common<C> {
     session_portion: Option<usize>,
     history: History,
     clients: Clients<C>,
-    /// Whether to refuse writes while this server is the leader or is standalone.
-    refuses_writes: bool,
+    /// Determines which writes are refused.
+    shortage: Shortage,
+    /// How many bytes may wait in `history.log` before writes are refused.
+    log_room_bytes: u64,
 }
 
 /// State that is specific to a server's current role.
@@ -258,7 +262,8 @@ impl<C: Connection> Node<C> {
                 session_portion: None,
                 history: History::new(replica.tree()),
                 clients: Clients::new(config.tick_ms),
-                refuses_writes: false,
+                shortage: Shortage::None,
+                log_room_bytes: u64::MAX,
             },
             duty: Duty::Looking,
         }
@@ -429,12 +434,6 @@ impl<C: Connection> Node<C> {
     /// so that its memory can be reused. See also [`Node::write_log`].
     pub fn take_log(&mut self, empty: LogBatch) -> LogBatch {
         core::mem::replace(&mut self.common.history.log, empty)
-    }
-
-    /// Sets whether to refuse writes while this server is the leader or is standalone, for example because its disk is
-    /// nearly full. Sessions can still be created and closed. A learner always forwards writes to its leader.
-    pub const fn refuse_writes(&mut self, refuses_writes: bool) {
-        self.common.refuses_writes = refuses_writes;
     }
 
     /// Returns the transactions that are waiting to be logged. The reference is mutable so that the caller can mark

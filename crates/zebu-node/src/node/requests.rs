@@ -14,6 +14,7 @@ use super::commit::History;
 use super::deciding::Deciding;
 use super::local::makes_ephemeral;
 use super::reconfig::Change;
+use super::refusal::Refusal;
 use super::{Common, Duty, LearnerKey, Node, Now, Owner};
 use crate::connection::{ConnId, Connection};
 use crate::output::Rope;
@@ -113,6 +114,9 @@ pub(super) enum PendingKind {
     },
     /// A rejected request. The error reply is sent once the connection's earlier writes have been applied.
     Refused(ErrorCode),
+    /// A request that can be neither carried out nor refused. The connection is closed once its earlier requests have
+    /// been answered, so that the client tries again.
+    CutOff,
     /// A closeSession request for a local session. It waits for earlier writes, and then closes the session.
     CloseLocal,
     /// A request that arrived after its session had ended or moved to another connection. It is dropped without a reply
@@ -136,7 +140,7 @@ impl PendingKind {
     /// applied transaction.
     pub(super) fn is_ready(&self, applied: Zxid) -> bool {
         match self {
-            Self::Read { .. } | Self::Refused(_) | Self::CloseLocal | Self::Dropped => true,
+            Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
             Self::Write(_) | Self::Connect { .. } => false,
         }
@@ -181,12 +185,13 @@ impl<C: Connection> Node<C> {
                 bytes: frames.bytes(),
             };
         };
-        let is_bound = self.common.clients.is_bound(*session, *conn);
+        let mut is_served = self.common.clients.is_bound(*session, *conn);
         if let Some(client) = self.common.clients.get_mut(key) {
             client.queue.reserve(frames.len());
+            is_served &= !client.is_cut_off;
         }
         for frame in frames.iter() {
-            let kind = if is_bound {
+            let kind = if is_served {
                 let requester = Requester {
                     key,
                     conn: *conn,
@@ -203,6 +208,12 @@ impl<C: Connection> Node<C> {
             } else {
                 PendingKind::Dropped
             };
+            if matches!(kind, PendingKind::CutOff)
+                && let Some(client) = self.common.clients.get_mut(key)
+            {
+                client.is_cut_off = true;
+                is_served = false;
+            }
             let queued = Queued {
                 xid: frame.xid,
                 op: frame.op,
@@ -234,6 +245,11 @@ impl<C: Connection> Node<C> {
                 body: request.body.into(),
             };
         };
+        match self.common.refusal(replica.tree(), op, request.body) {
+            Some(Refusal::Error) => return PendingKind::Refused(ErrorCode::NotReadOnly),
+            Some(Refusal::Disconnect) => return PendingKind::CutOff,
+            None => {}
+        }
         let is_local = self.common.clients.local.handle(request.session).is_some();
         if is_local && let Some(judged) = self.judge_locally(op, request, now) {
             return judged;
@@ -242,9 +258,6 @@ impl<C: Connection> Node<C> {
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
             Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester.conn, request),
-            Duty::Deciding(_) if common.refuses_writes && op != OpCode::CloseSession => {
-                PendingKind::Refused(ErrorCode::NotReadOnly)
-            }
             Duty::Deciding(deciding) if deciding.is_restoring && op != OpCode::CloseSession => {
                 PendingKind::Refused(ErrorCode::NotReadOnly)
             }
@@ -467,7 +480,10 @@ impl Deciding {
             // moved to this learner since the owner was recorded.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
-            _ if common.refuses_writes => return Err(ErrorCode::NotReadOnly),
+            // The leader cannot disconnect a learner's client, so it carries out the deletes that reach it.
+            _ if common.refusal(replica.tree(), op, request.body) == Some(Refusal::Error) => {
+                return Err(ErrorCode::NotReadOnly);
+            }
             _ if self.is_restoring => return Err(ErrorCode::NotReadOnly),
             _ => {
                 let asked_by = Owner::Learner(learner);

@@ -17,6 +17,7 @@ use super::deciding::Deciding;
 use super::{Common, Duty, Node, Now};
 use crate::connection::Connection;
 use crate::read::Replica;
+use crate::room::Shortage;
 
 /// A step in replacing the tree.
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl<C: Connection> Node<C> {
             RestoreStep::Begin => deciding.is_restoring = true,
             _ if !deciding.is_restoring => return None,
             RestoreStep::Change(transactions) => {
-                if common.refuses_writes && transactions != [UnfinishedRestore::unmark()] {
+                if common.shortage() >= Shortage::Disk && transactions != [UnfinishedRestore::unmark()] {
                     return None;
                 }
                 for changes in transactions {

@@ -8,5 +8,6 @@ mod ensemble;
 mod local;
 mod order;
 mod restore;
+mod room;
 mod sessions;
 mod watches;

@@ -1,5 +1,5 @@
-//! Simulates nearly full disks. A leader whose disk is nearly full hands over leadership once. If it is re-elected, it
-//! stays leader and refuses writes.
+//! Simulates nearly full disks. A leader whose disk is nearly full hands over leadership if a quorum of other servers
+//! has room. Otherwise it stays leader, and writes are refused.
 
 use zebu_member::{Member, MemberRole};
 use zebu_node::Stopped;
@@ -7,10 +7,9 @@ use zebu_node::Stopped;
 use super::*;
 use crate::server::Machine;
 
-/// Time limit for leadership to move to a server with free disk space, in virtual milliseconds. It is ten minutes
-/// longer than the normal recovery time, because a leader that is re-elected despite its nearly full disk waits that
-/// long before stepping down again.
-const HANDOVER_MS_MAX: u64 = 10 * 60 * 1000 + RECOVERY_MS_MAX;
+/// Time limit for leadership to move to a server with free disk space, in virtual milliseconds. A leader that is
+/// re-elected despite its nearly full disk waits up to a minute before it steps down again.
+const HANDOVER_MS_MAX: u64 = 60 * 1000 + RECOVERY_MS_MAX;
 /// How long a server must stay leader to count as stable, in virtual milliseconds. This is longer than a leadership
 /// handover and the election that follows.
 const REST_MS: u64 = 5000;
@@ -64,35 +63,29 @@ impl World {
 
     /// Checks how an otherwise healthy ensemble handles nearly full disks:
     ///
-    /// - If some voters have free disk space, one of them must become leader.
-    /// - If no voter has free space, the ensemble must still settle on a leader.
-    /// - Once space is freed, the ensemble must accept writes again.
+    /// - If no voter has free space, the ensemble must settle on a leader, and refuse writes.
+    /// - Once a quorum has free space, one of these servers must lead, and accept writes.
     pub(super) fn check_room(&mut self) -> Outcome<()> {
         let all = 0..self.servers.len();
-        let voters: Vec<usize> = all.clone().filter(|index| self.is_voter(*index)).collect();
-        let spared = usize::try_from(self.random.below(voters.len() as u64)).unwrap_or(0);
-        for index in all.clone() {
-            if index != voters[spared] && !self.random.once_in(4) {
-                self.fill(index, 10 * HANDOVER_MS_MAX);
-            }
-        }
-        let begun = self.now;
-        // Slow the clients down to keep the simulation fast, because the leader change may take ten virtual minutes.
-        let request_ms_max = std::mem::replace(&mut self.plan.request_ms_max, 2000);
-        self.run_until(HANDOVER_MS_MAX, Self::has_leader_with_room)
-            .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;
-        self.plan.request_ms_max = request_ms_max;
-        self.report.handover_ms = self.now - begun;
-        self.until_written()?;
-
         for index in all.clone() {
             self.fill(index, 10 * HANDOVER_MS_MAX);
         }
         let begun = self.now;
         let is_at_rest = |world: &Self| world.all_serve() && world.now > world.room.led_since.max(begun) + REST_MS;
-        self.run_until(voters.len() as u64 * REST_MS + RECOVERY_MS_MAX, is_at_rest)
+        self.run_until(all.len() as u64 * REST_MS + RECOVERY_MS_MAX, is_at_rest)
             .map_err(|violation| because("no server has room, and no leader stays (I13)", violation))?;
         self.check_refusals()?;
+
+        let voters: Vec<usize> = all.clone().filter(|index| self.is_voter(*index)).collect();
+        let first = usize::try_from(self.random.below(voters.len() as u64)).unwrap_or(0);
+        for index in voters.iter().cycle().skip(first).take(voters.len() / 2 + 1) {
+            self.free(*index);
+        }
+        let begun = self.now;
+        self.run_until(HANDOVER_MS_MAX, Self::has_leader_with_room)
+            .map_err(|violation| because("a server has room, and does not lead (I13)", violation))?;
+        self.report.handover_ms = self.now - begun;
+        self.until_written()?;
 
         for index in all {
             self.free(index);

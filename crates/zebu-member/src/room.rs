@@ -1,0 +1,329 @@
+//! What a member does when it or others lack disk space or memory.
+//!
+//! Learners report their own [`Shortage`] to the leader. The leader derives the shortage of the ensemble and announces
+//! it, and each server then refuses the writes of its own clients. The leader could refuse them only with a transaction,
+//! which would take room on every disk.
+//!
+//! Both messages are pings with a zxid that no transaction has. A learner offers to exchange them by a bit in its
+//! protocol version, and sends none before it has received one. Leaders that do not know the bit ignore it: Java only
+//! checks that the version is at least 0x10000 (`LearnerHandler.run`).
+
+use alloc::collections::BTreeMap;
+
+use bytes::Bytes;
+use zebu_node::{Host, NodeRole, Room, Shortage, Stopped};
+use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
+use zebu_proto::{Millis, OpCode, Sid, Zxid};
+use zebu_zab::{Leader, LearnerId, Peer};
+
+use crate::member::{Duty, Member};
+use crate::outside::{MemberRole, Outside};
+
+/// The bit in a learner's protocol version by which it offers to exchange shortages.
+pub(crate) const REPORTS_ROOM: i32 = 0x4000;
+/// Least time between two handovers for lack of disk space, if the followers are known to have room.
+const HANDOVER_MS_MIN: u64 = 5000;
+/// The same if some followers do not report. They may be full too, and each handover disconnects all clients.
+const BLIND_HANDOVER_MS_MIN: u64 = 60_000;
+/// Number of refusals that are logged during one shortage of disk space for learners that do not refuse writes
+/// themselves. They take about 1 MiB. Each further refusal ends the learner's connection instead.
+const LOGGED_REFUSALS_MAX: u32 = 16 << 10;
+
+/// What the servers have said about their room. Forgotten when the role ends.
+#[derive(Debug, Default)]
+pub(crate) struct RoomReports {
+    /// The learners that have offered to exchange shortages.
+    learners: BTreeMap<LearnerId, Reporter>,
+    /// Whether a learner has ever reported a shortage. Until then, a turn need not look at the learners.
+    has_any: bool,
+    /// The shortage that all of `learners` have received, if they have.
+    announced: Option<Shortage>,
+    /// The shortage of the ensemble, as this learner last received it.
+    received: Option<Shortage>,
+    /// The room that this learner last reported.
+    reported: Report,
+}
+
+/// The history of the current shortage of disk space. It outlasts changes of role.
+#[derive(Debug, Default)]
+pub(crate) struct FullDisk {
+    handed_over_at: Option<Millis>,
+    logged_refusals: u32,
+}
+
+#[derive(Debug)]
+struct Reporter {
+    sid: Sid,
+    report: Report,
+    announced: Option<Shortage>,
+    /// Whether the learner has answered the first announcement.
+    has_reported: bool,
+}
+
+/// The content of a message about room.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Report {
+    shortage: Shortage,
+    /// Needed besides `shortage`, in which a full disk hides a lack of memory.
+    lacks_memory: bool,
+}
+
+impl Report {
+    const fn encode(self) -> Zxid {
+        Zxid(i64::MIN + 2 * self.shortage as i64 + self.lacks_memory as i64)
+    }
+
+    fn decode(zxid: Zxid) -> Option<Self> {
+        let code = usize::try_from(zxid.0.checked_sub(i64::MIN)?).ok()?;
+        Some(Self {
+            shortage: *Shortage::ALL.get(code / 2)?,
+            lacks_memory: code % 2 == 1,
+        })
+    }
+}
+
+impl RoomReports {
+    /// Returns the last report of a server, or `None` if the server does not report.
+    fn of(&self, sid: Sid) -> Option<&Reporter> {
+        self.learners.values().rfind(|learner| learner.sid == sid)
+    }
+
+    /// Forgets a learner whose connection has ended.
+    pub(crate) fn forget(&mut self, id: LearnerId) {
+        self.learners.remove(&id);
+    }
+}
+
+impl<O: Outside> Member<O> {
+    /// Decides which writes are refused, and informs the other servers of any change.
+    pub(crate) fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
+        let room = out.host().room();
+        if room.disk == Shortage::None {
+            self.full_disk.handed_over_at = None;
+        }
+        match self.node.role() {
+            NodeRole::Leading => return self.lead_with(out, &room),
+            NodeRole::Learning => self.learn_with(out, &room),
+            NodeRole::Alone | NodeRole::ReadOnly | NodeRole::Looking => self.node.refuse_writes(false),
+        }
+        // The history that a leader sends would pile up in memory.
+        if matches!(self.duty, Duty::Learning(_)) && self.role == MemberRole::Looking {
+            self.gives_up_for_room(out);
+            return self.notify_peer(out, |_, _, _| {});
+        }
+        Ok(())
+    }
+
+    /// Ends the attempt to take a role if the disk is full, and returns whether it did. The server then waits for room.
+    pub(crate) fn gives_up_for_room(&mut self, out: &mut O) -> bool {
+        let is_full = out.host().room().disk == Shortage::Exhausted;
+        if is_full {
+            self.follow_up(out, |peer, _, effects| {
+                peer.step_down("the disk is full; this server waits until it has room", effects);
+            });
+        }
+        is_full
+    }
+
+    fn lead_with(&mut self, out: &mut O, room: &Room) -> Result<(), Stopped> {
+        let Some(leader) = self.peer.as_leader() else {
+            return Ok(());
+        };
+        let is_handing_over = leader.is_handing_over();
+        // One turn cannot make more transactions than may wait for the log.
+        let may_fill_up = room.disk > Shortage::None || room.log_bytes < self.config.unlogged_bytes_max as u64;
+        let now = out.host().mono();
+        let may_hand_over = may_fill_up && !is_handing_over && self.may_hand_over(leader, now);
+        // The next leader has room for the writes that this one accepts until it has handed over.
+        let own = match may_hand_over || is_handing_over && self.full_disk.handed_over_at.is_some() {
+            true => Room {
+                lacks_memory: room.lacks_memory,
+                ..Room::PLENTY
+            },
+            false => *room,
+        };
+        let shortage = own.shortage().max(self.shortage_of_followers(leader));
+        if shortage.max(room.disk) < Shortage::Disk {
+            self.full_disk.logged_refusals = 0;
+        }
+        self.node.limit_writes(shortage, own.log_bytes);
+        self.announce(out, shortage);
+        if may_hand_over && room.disk > Shortage::None {
+            self.full_disk.handed_over_at = Some(now);
+            return self.ask_peer(out, Peer::hand_over);
+        }
+        if own.wants_txn && !is_handing_over {
+            self.node.advance_zxid(out.host().now());
+        }
+        Ok(())
+    }
+
+    /// Returns whether the followers with room are a quorum without this server, and the last handover is long ago.
+    fn may_hand_over(&self, leader: &Leader, now: Millis) -> bool {
+        let since_ms = self.full_disk.handed_over_at.map_or(u64::MAX, |at| now.since(at));
+        let has_room = |sid| match self.room_reports.of(sid) {
+            Some(learner) => learner.has_reported && learner.report.shortage < Shortage::Disk,
+            None => since_ms >= BLIND_HANDOVER_MS_MIN,
+        };
+        let members = self.peer.members();
+        since_ms >= HANDOVER_MS_MIN && members.all_quorums(|sid| follows(leader, sid) && has_room(sid))
+    }
+
+    /// Returns what the followers lack.
+    ///
+    /// Disk space is needed only on a quorum, because a follower without it waits, and catches up later. Memory is
+    /// needed on every voter: a tree that has outgrown a server would keep that server out for good.
+    fn shortage_of_followers(&self, leader: &Leader) -> Shortage {
+        let reports = &self.room_reports;
+        if !reports.has_any {
+            return Shortage::None;
+        }
+        let report = |sid| reports.of(sid).map(|learner| learner.report).unwrap_or_default();
+        let members = self.peer.members();
+        let has_quorum = |level: &Shortage| {
+            members.all_quorums(|sid| sid == self.config.sid || follows(leader, sid) && report(sid).shortage <= *level)
+        };
+        let of_quorum = Shortage::ALL.into_iter().find(has_quorum).unwrap_or_default();
+        let mut voters = reports
+            .learners
+            .values()
+            .filter(|learner| members.is_voter(learner.sid));
+        match voters.any(|learner| learner.report.lacks_memory) {
+            true => of_quorum.max(Shortage::Memory),
+            false => of_quorum,
+        }
+    }
+
+    fn learn_with(&mut self, out: &mut O, room: &Room) {
+        let report = report_of(room);
+        if self.room_reports.received.is_some() && self.room_reports.reported != report {
+            self.report_room(out, report);
+        }
+        let mut shortage = self.room_reports.received.unwrap_or_default();
+        if room.lacks_memory {
+            // A Java leader does not know of the shortage, and no leader heeds that of an observer.
+            shortage = shortage.max(Shortage::Memory);
+        }
+        self.node.limit_writes(shortage, u64::MAX);
+        self.announce(out, shortage);
+    }
+
+    fn report_room(&mut self, out: &mut O, report: Report) {
+        self.room_reports.reported = report;
+        out.send_to_leader(&LearnerMessage::Ping {
+            zxid: report.encode(),
+            sessions: alloc::vec::Vec::new(),
+        });
+    }
+
+    /// Sends the shortage to the synchronized learners that do not have it yet.
+    fn announce(&mut self, out: &mut O, shortage: Shortage) {
+        let reports = &mut self.room_reports;
+        if reports.announced.replace(shortage) == Some(shortage) {
+            return;
+        }
+        let lacks_memory = false;
+        let zxid = Report { shortage, lacks_memory }.encode();
+        reports.learners.retain(|id, _| self.peer.has_learner(*id));
+        for (id, learner) in &mut reports.learners {
+            if !self.peer.is_synced(*id) {
+                reports.announced = None;
+            } else if learner.announced.replace(shortage) != Some(shortage) {
+                out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
+            }
+        }
+    }
+
+    /// Handles a ping of the leader if it announces a shortage, and returns whether it does.
+    pub(crate) fn take_announcement(&mut self, out: &mut O, zxid: Zxid) -> bool {
+        let Some(Report { shortage, .. }) = Report::decode(zxid) else {
+            return false;
+        };
+        if self.room_reports.received.replace(shortage).is_none() {
+            let report = report_of(&out.host().room());
+            self.report_room(out, report);
+        }
+        true
+    }
+
+    /// Notes what a learner's message says about room. Returns whether the message has no other purpose.
+    pub(crate) fn take_report(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
+        let reports = &mut self.room_reports;
+        match message {
+            LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
+                if info.protocol_version & REPORTS_ROOM != 0 =>
+            {
+                let learner = Reporter {
+                    sid: info.sid,
+                    report: Report::default(),
+                    announced: None,
+                    has_reported: false,
+                };
+                reports.learners.insert(id, learner);
+                reports.announced = None;
+                false
+            }
+            LearnerMessage::Ping { zxid, .. } => {
+                let learner = reports
+                    .learners
+                    .get_mut(&id)
+                    .filter(|learner| learner.announced.is_some());
+                let (Some(learner), Some(report)) = (learner, Report::decode(*zxid)) else {
+                    return false;
+                };
+                (learner.report, learner.has_reported) = (report, true);
+                reports.has_any |= report.shortage > Shortage::None;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Counts a learner's request if there is no disk space for it. Returns whether to disconnect the learner instead of
+    /// answering with a transaction.
+    pub(crate) fn is_refusal_too_many(&mut self, out: &mut O, id: LearnerId, op: i32, body: &[u8]) -> bool {
+        let node = &self.node;
+        if node.shortage() < Shortage::Disk || self.room_reports.learners.contains_key(&id) {
+            return false;
+        }
+        let is_refused = |op| {
+            out.host()
+                .read(|replica, _| node.lacks_room_for(replica.tree(), op, body))
+        };
+        if !OpCode::from_i32(op).is_some_and(is_refused) {
+            return false;
+        }
+        let count = &mut self.full_disk.logged_refusals;
+        *count = count.saturating_add(1);
+        *count > LOGGED_REFUSALS_MAX || node.shortage() == Shortage::Exhausted
+    }
+}
+
+fn report_of(room: &Room) -> Report {
+    Report {
+        shortage: room.shortage(),
+        lacks_memory: room.lacks_memory,
+    }
+}
+
+fn follows(leader: &Leader, sid: Sid) -> bool {
+    leader.synced().any(|synced| synced == (sid, false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reports_cannot_be_taken_for_ordinary_pings() {
+        for shortage in Shortage::ALL {
+            for lacks_memory in [false, true] {
+                let report = Report { shortage, lacks_memory };
+                assert_eq!(Report::decode(report.encode()), Some(report));
+            }
+        }
+        for zxid in [i64::MIN + 8, -1, 0, 1 << 32, i64::MAX] {
+            assert_eq!(Report::decode(Zxid(zxid)), None);
+        }
+    }
+}

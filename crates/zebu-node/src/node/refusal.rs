@@ -1,0 +1,114 @@
+//! Refuses writes for lack of room.
+//!
+//! The server to which the client is connected refuses, so a refusal makes no transaction and takes no room. A delete is
+//! never answered with a refusal: client libraries do not retry after `NotReadOnly`, so a lock would stay taken.
+
+use zebu_proto::client::{MultiOp, Request};
+use zebu_proto::{ErrorCode, OpCode, SessionId, Xid};
+use zebu_tree::Tree;
+
+use super::{Common, Duty, Node, Now};
+use crate::connection::Connection;
+use crate::room::Shortage;
+
+/// How a write is turned down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The client receives `NotReadOnly`.
+    Error,
+    /// The client loses its connection, and so tries again.
+    Disconnect,
+}
+
+impl<C: Connection> Node<C> {
+    /// Sets which writes are refused. After `log_bytes` more bytes of log, the shortage is at least [`Shortage::Disk`].
+    pub const fn limit_writes(&mut self, shortage: Shortage, log_bytes: u64) {
+        self.common.shortage = shortage;
+        self.common.log_room_bytes = log_bytes;
+    }
+
+    /// Sets whether to refuse writes as on a nearly full disk. See [`Node::limit_writes`].
+    pub const fn refuse_writes(&mut self, refuses_writes: bool) {
+        let shortage = if refuses_writes { Shortage::Disk } else { Shortage::None };
+        self.limit_writes(shortage, u64::MAX);
+    }
+
+    /// Returns the shortage for which writes are refused now.
+    #[must_use]
+    pub fn shortage(&self) -> Shortage {
+        self.common.shortage()
+    }
+
+    /// Returns whether a request with this opcode and body would be turned down for lack of room.
+    #[must_use]
+    pub fn lacks_room_for(&self, tree: &Tree, op: OpCode, body: &[u8]) -> bool {
+        self.common.refusal(tree, op, body).is_some()
+    }
+
+    /// Makes a transaction that changes nothing, unless another one is in flight or this server makes no transactions.
+    /// Snapshots are named after their last transaction, so each needs a new one.
+    pub fn advance_zxid(&mut self, now: Now) {
+        let history = &mut self.common.history;
+        if let Duty::Deciding(deciding) = &mut self.duty
+            && history.in_flight.is_empty()
+        {
+            let context = deciding.context(history, SessionId::NONE, Xid(0), &[], true, now);
+            let record = deciding.pending.refuse(&context, ErrorCode::NotReadOnly);
+            deciding.propose(history, record, None);
+        }
+    }
+}
+
+impl<C> Common<C> {
+    /// Returns the shortage, counting the transactions that were made since the host reported its room.
+    #[inline]
+    pub(super) fn shortage(&self) -> Shortage {
+        match self.history.log.disk_bytes() > self.log_room_bytes {
+            true => self.shortage.max(Shortage::Disk),
+            false => self.shortage,
+        }
+    }
+
+    /// Returns how a request is turned down, or `None` if there is room for it.
+    #[inline]
+    pub(super) fn refusal(&self, tree: &Tree, op: OpCode, body: &[u8]) -> Option<Refusal> {
+        match self.shortage() {
+            Shortage::None => None,
+            _ if matches!(op, OpCode::Sync | OpCode::CloseSession) => None,
+            shortage if op == OpCode::CreateSession || only_deletes(op, body) => {
+                (shortage == Shortage::Exhausted).then_some(Refusal::Disconnect)
+            }
+            Shortage::Memory => grows(tree, op, body).then_some(Refusal::Error),
+            Shortage::Disk | Shortage::Exhausted => Some(Refusal::Error),
+        }
+    }
+}
+
+/// Returns whether a request is a delete, or a multi that deletes and otherwise only checks versions.
+pub(super) fn only_deletes(op: OpCode, body: &[u8]) -> bool {
+    let is_delete = |op: &MultiOp<'_>| matches!(op, MultiOp::Delete { .. });
+    match Request::decode(op, body) {
+        Ok(Request::Multi(multi)) => {
+            let mut ops = multi.ops.iter();
+            ops.clone().any(is_delete) && ops.all(|op| is_delete(op) || matches!(op, MultiOp::Check { .. }))
+        }
+        _ => op == OpCode::Delete,
+    }
+}
+
+/// Returns whether a write may make the tree larger.
+fn grows(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
+    let is_longer = |path: &str, data: Option<&[u8]>| {
+        data.map_or(0, <[u8]>::len) > tree.node(path).map_or(0, |node| node.data().len())
+    };
+    match Request::decode(op, body) {
+        Ok(Request::SetData { path, data, .. }) => is_longer(&path, data),
+        Ok(Request::Multi(multi)) => multi.ops.iter().any(|op| match op {
+            MultiOp::SetData { path, data, .. } => is_longer(path, *data),
+            op => matches!(op, MultiOp::Create(_)),
+        }),
+        // A reconfiguration is how an operator replaces the member that lacks memory.
+        Ok(Request::Reconfig { .. }) | Err(_) => false,
+        Ok(_) => true,
+    }
+}

@@ -1,0 +1,124 @@
+//! The policy for memory: how a limit is divided among the tree, the watches and the buffers.
+//!
+//! Growth is refused by the counted size of the data, not by the size of the process. The count is the same after a
+//! restart and on every member, and falls as soon as a client deletes something. The size of the process is only the
+//! last defence, against what is not counted.
+
+/// Data may take half of a limit up to this size, and three quarters of the rest. The buffers have upper bounds, so
+/// they need a smaller part of a large limit.
+const HALVED_BYTES_MAX: u64 = 1 << 30;
+/// No buffer is smaller than this, which is two requests of the default maximum size.
+const BUFFER_BYTES_MIN: u64 = 2 << 20;
+
+/// The memory that a server uses, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MemoryUse {
+    /// See [`zebu_tree::Tree::memory_bytes`].
+    pub tree: u64,
+    /// See [`WatchTable::memory_bytes`](crate::WatchTable::memory_bytes).
+    pub watches: u64,
+    /// Resident memory of the process, without mapped files.
+    pub process: u64,
+}
+
+/// Divides a memory limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryShares {
+    limit: u64,
+}
+
+impl MemoryShares {
+    /// Stands for a server without a limit.
+    pub const UNLIMITED: Self = Self::of(u64::MAX);
+
+    /// Returns the shares of a limit in bytes.
+    #[must_use]
+    pub const fn of(limit: u64) -> Self {
+        Self { limit }
+    }
+
+    /// Returns how many bytes the tree and the watches may take.
+    #[must_use]
+    pub const fn data_bytes(self) -> u64 {
+        self.limit / 2 + self.limit.saturating_sub(HALVED_BYTES_MAX) / 4
+    }
+
+    /// Returns whether operators should be warned that growth will soon be refused.
+    #[must_use]
+    pub fn is_near(self, used: MemoryUse) -> bool {
+        let is_near = |bytes: u64, max: u64| bytes > max / 5 * 4;
+        is_near(used.tree + used.watches, self.data_bytes())
+            || is_near(used.watches, self.watch_bytes(used.tree))
+            || is_near(used.process, self.limit)
+    }
+
+    /// Returns whether the tree must not grow. `before` is the previous result, which changes back only with a margin.
+    #[must_use]
+    pub fn is_short(self, used: MemoryUse, before: bool) -> bool {
+        let max = self.data_bytes();
+        let margin = if before { max / 256 } else { 0 };
+        used.tree + used.watches + margin > max || self.is_critical(used.process + margin)
+    }
+
+    /// Returns whether a process of this size must not take more memory for anything that can wait.
+    #[must_use]
+    pub const fn is_critical(self, process: u64) -> bool {
+        process > self.limit / 8 * 7
+    }
+
+    /// Returns how many bytes the watches may take. Watches alone cannot stop writes, and a full tree leaves some room
+    /// for watches, because clients need them to wait for locks.
+    #[must_use]
+    pub fn watch_bytes(self, tree_bytes: u64) -> u64 {
+        let data = self.data_bytes();
+        (data.saturating_sub(tree_bytes) / 4 * 3).max(data / 8)
+    }
+
+    /// Returns the bound of a buffer: `usual` bytes, but no more than one in `parts` of the limit.
+    #[must_use]
+    pub fn buffer(self, usual: usize, parts: u64) -> usize {
+        let share = (self.limit / parts).max(BUFFER_BYTES_MIN);
+        usize::try_from(share).map_or(usual, |share| share.min(usual))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const SHARES: MemoryShares = MemoryShares::of(256 * MIB);
+
+    const fn used(tree: u64, watches: u64, process: u64) -> MemoryUse {
+        MemoryUse {
+            tree: tree * MIB,
+            watches: watches * MIB,
+            process: process * MIB,
+        }
+    }
+
+    #[test]
+    fn warning_comes_before_the_refusal() {
+        let judged = |used| (SHARES.is_near(used), SHARES.is_short(used, false));
+        assert_eq!(judged(used(100, 0, 110)), (false, false));
+        assert_eq!(judged(used(110, 0, 120)), (true, false));
+        assert_eq!(judged(used(129, 0, 140)), (true, true));
+        assert_eq!(judged(used(10, 0, 210)), (true, false));
+        assert_eq!(judged(used(10, 0, 230)), (true, true));
+        assert!(!MemoryShares::UNLIMITED.is_near(used(1 << 20, 1 << 20, 1 << 22)));
+    }
+
+    #[test]
+    fn neither_watches_nor_nodes_take_all_room_from_the_other() {
+        let watches = SHARES.watch_bytes(8 * MIB) / MIB;
+        assert!(!SHARES.is_short(used(8, watches, 0), true));
+        assert_eq!(SHARES.watch_bytes(130 * MIB), 16 * MIB);
+    }
+
+    #[test]
+    fn buffers_shrink_with_the_limit() {
+        assert_eq!(MemoryShares::UNLIMITED.buffer(64 << 20, 32), 64 << 20);
+        assert_eq!(SHARES.buffer(64 << 20, 32), 8 << 20);
+        assert_eq!(MemoryShares::of(MIB).buffer(64 << 20, 32), 2 << 20);
+    }
+}

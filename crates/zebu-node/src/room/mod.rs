@@ -1,0 +1,73 @@
+//! Decides what a server does when disk space or memory runs short.
+//!
+//! The host measures, and the functions here decide: [`DiskState`] about snapshots, purges and refusals, and
+//! [`MemoryShares`] about the use of a limited amount of memory. The result for the `Node` is a [`Room`].
+
+mod disk;
+mod memory;
+
+pub use self::disk::{DiskState, SinceSnapshot, Volume};
+pub use self::memory::{MemoryShares, MemoryUse};
+
+/// What a server or an ensemble lacks. Each level refuses everything that the levels before it refuse. Reads are served
+/// at all levels, and existing sessions continue and end as usual.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Shortage {
+    /// There is enough room.
+    #[default]
+    None,
+    /// Memory is nearly used up. Writes that make the tree larger are refused.
+    Memory,
+    /// Only the reserve of the disk is left. All writes except deletes are refused.
+    Disk,
+    /// The reserve is used up too. A client that deletes a node or opens a session loses its connection, and so tries
+    /// again later.
+    Exhausted,
+}
+
+impl Shortage {
+    /// All levels, in ascending order.
+    pub const ALL: [Self; 4] = [Self::None, Self::Memory, Self::Disk, Self::Exhausted];
+}
+
+/// The room that a server has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Room {
+    /// What the disks lack. Never [`Shortage::Memory`].
+    pub disk: Shortage,
+    /// Whether the tree must not grow.
+    pub lacks_memory: bool,
+    /// Bytes that can be logged before only the reserve is left. All batches that were passed to
+    /// [`Host::log`](crate::Host::log) have been subtracted.
+    pub log_bytes: u64,
+    /// Whether the next snapshot waits for a transaction. See [`DiskState::wants_renewal`].
+    pub wants_txn: bool,
+    /// Whether the leader's tree did not fit, and another attempt would be too early.
+    pub lacks_room_for_tree: bool,
+}
+
+impl Room {
+    /// No shortage of any kind.
+    pub const PLENTY: Self = Self {
+        disk: Shortage::None,
+        lacks_memory: false,
+        log_bytes: u64::MAX,
+        wants_txn: false,
+        lacks_room_for_tree: false,
+    };
+
+    /// Returns the worse of the shortages of disk space and memory.
+    #[must_use]
+    pub fn shortage(&self) -> Shortage {
+        match self.lacks_memory {
+            true => self.disk.max(Shortage::Memory),
+            false => self.disk,
+        }
+    }
+
+    /// Returns whether a server without a role may take one. Doing so writes epochs and history to the disk.
+    #[must_use]
+    pub fn may_join(&self) -> bool {
+        self.disk < Shortage::Exhausted && !self.lacks_room_for_tree
+    }
+}

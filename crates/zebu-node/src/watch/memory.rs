@@ -1,0 +1,30 @@
+//! Bounds the memory that watches take.
+
+use super::{Path, Watch, WatchTable};
+use crate::connection::{ConnId, Connection};
+
+/// A connection with fewer watches than this may exceed the bound by a quarter, so that one greedy client does not keep
+/// the others from waiting for their locks.
+const FEW_WATCHES: usize = 256;
+/// Memory for the hash chain of a record, or for the header of a path's allocation.
+const OVERHEAD_BYTES: usize = 16;
+
+impl<C: Connection> WatchTable<C> {
+    /// Estimates the memory that the watches take, in bytes.
+    #[must_use]
+    pub const fn memory_bytes(&self) -> u64 {
+        let watches = self.watches.len() * (size_of::<Watch>() + OVERHEAD_BYTES);
+        let paths = self.paths.len() * (size_of::<Path>() + 2 * OVERHEAD_BYTES);
+        (watches + paths + self.path_bytes) as u64
+    }
+
+    /// Returns whether a connection may add a watch, if all watches together may take `bytes_max`.
+    pub(crate) fn has_room(&self, conn: ConnId, bytes_max: u64) -> bool {
+        let bytes = self.memory_bytes();
+        let has_few = || {
+            let watching = self.find_conn(conn).and_then(|conn| self.connections.get(conn));
+            watching.is_none_or(|watching| watching.data_watches + watching.child_watches < FEW_WATCHES)
+        };
+        bytes < bytes_max || bytes - bytes_max < bytes_max / 4 && has_few()
+    }
+}
