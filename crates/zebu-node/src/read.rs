@@ -598,13 +598,19 @@ impl Replica {
                 resumed.is_answered = true;
                 return Ok(resumed);
             };
+            let node = self.tree.node(&path);
             let mut send = |kind| {
+                // As with an event that is not missed, a client that may not read the node loses the watch and learns
+                // nothing. A deleted node has no ACL left to ask. Source: `DataTree.setWatches` of 3.9.6.
+                if node.as_ref().is_some_and(|node| !node.permits(Perms::READ, reader.ids)) {
+                    return;
+                }
                 let frame = event_frame(kind, &path, Zxid(-1));
                 resumed.events += 1;
                 resumed.event_bytes += frame.len();
                 out.put(&frame);
             };
-            match (kind, self.tree.node(&path)) {
+            match (kind, &node) {
                 (LostWatch::Data | LostWatch::Child, None) => send(EventType::NodeDeleted),
                 (LostWatch::Data, Some(node)) if node.stored_stat().mzxid > lost.relative_zxid => {
                     send(EventType::NodeDataChanged);

@@ -271,6 +271,37 @@ fn a_reconnected_client_receives_the_events_it_missed() {
 }
 
 #[test]
+fn missed_events_are_sent_only_to_clients_that_may_read_the_node() {
+    let (mut bench, stranger, owner) = setup();
+    Bench::add_id(&owner, Id::new("digest", "bob:hash"));
+    let closed = AclList::new(alloc::vec![Acl::new(Perms::ALL, "digest", "bob:hash")]);
+    bench.run(&owner, &[create_with(1, "/secret", CreateMode::Persistent, closed)]);
+    for (op, empty_lists) in [(OpCode::SetWatches, 0), (OpCode::SetWatches2, 2)] {
+        let request = || {
+            frame(-8, op, |out| {
+                out.long(0);
+                for paths in [&["/secret", "/gone"][..], &["/secret"], &["/secret"]] {
+                    out.length(paths.len());
+                    paths.iter().for_each(|path| out.string(path));
+                }
+                (0..empty_lists).for_each(|_| out.length(0));
+            })
+        };
+        assert_eq!(events(&bench.run(&stranger, &[request()])), [(DELETED, "/gone")]);
+        assert_eq!(
+            events(&bench.run(&owner, &[request()])),
+            [
+                (CHANGED, "/secret"),
+                (DELETED, "/gone"),
+                (CREATED, "/secret"),
+                (CHILDREN, "/secret")
+            ]
+        );
+        assert!(bench.watches.is_empty());
+    }
+}
+
+#[test]
 fn watches_are_removed_when_their_connection_closes() {
     let (mut bench, watcher, writer) = setup();
     bench.run(
