@@ -111,6 +111,7 @@ impl Acceptor {
     ///
     /// Source: `NIOServerCnxnFactory.reconfigure`.
     async fn move_port(&self, old: tokio::net::TcpListener, mut wanted: Listen) -> tokio::net::TcpListener {
+        self.shared.open_client_ports.lock()[0] = None;
         let mut old = Some(old);
         let mut is_logged = false;
         loop {
@@ -118,6 +119,7 @@ impl Acceptor {
                 .and_then(|listener| Ok(tokio::net::TcpListener::from_std(listener)?));
             match bound {
                 Ok(listener) => {
+                    self.shared.open_client_ports.lock()[0] = listener.local_addr().ok();
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }

@@ -13,11 +13,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedReceiver;
-use zebu_proto::Id;
-use zebu_tls::{InvalidCertificate, PeerCertificate, Records, TlsContext, TlsError, TlsStream, looks_like_tls};
-use zebu_tree::access;
+use zebu_tls::{PeerCertificate, Records, TlsContext, TlsStream, looks_like_tls};
 
 use crate::accepted::{Accepted, InTurn, LINGER_TIMEOUT, Secured, prepare};
+use crate::gate;
 use crate::shared::Shared;
 use crate::thread::PanicGuard;
 
@@ -155,13 +154,15 @@ impl Port {
         let accepted = self.shake_hands(socket).await;
         drop(handshake);
         match accepted {
-            Some(Ok((stream, certificate))) => match self.ids(certificate.as_ref(), peer) {
-                Ok(ids) => {
-                    let (socket, records) = Records::of(stream);
-                    return Ok((socket, Some(Box::new(Secured { records, ids }))));
+            Some(Ok((stream, certificate))) => {
+                match gate::admit(&self.shared.config, certificate.as_ref(), peer.ip()) {
+                    Ok(ids) => {
+                        let (socket, records) = Records::of(stream);
+                        return Ok((socket, Some(Box::new(Secured { records, ids }))));
+                    }
+                    Err(error) => self.refuse(peer, &error.to_string()),
                 }
-                Err(error) => self.refuse(peer, &error.to_string()),
-            },
+            }
             Some(Err((cause, socket))) => {
                 self.refuse(peer, &cause);
                 return Err(Some(socket));
@@ -201,18 +202,6 @@ impl Port {
         tokio::time::timeout(HANDSHAKE_TIMEOUT - TURN, handshake).await.ok()
     }
 
-    /// Returns the client's identities, taken from its certificate.
-    ///
-    /// Source: `X509AuthenticationProvider.handleAuthentication`.
-    fn ids(&self, certificate: Option<&PeerCertificate>, peer: SocketAddr) -> Result<Vec<Id>, TlsError> {
-        let Some(certificate) = certificate else {
-            return Ok(Vec::new());
-        };
-        let address = peer.ip().to_canonical().to_string();
-        certificate.check_names(&[address], self.tls.settings().host_names.of_clients)?;
-        Ok(ids_of_certificate(&self.shared, certificate)?)
-    }
-
     fn begin_handshake(&self) -> Option<Handshake<'_>> {
         let before = self.handshakes.fetch_add(1, Ordering::Relaxed);
         self.shared.stats.connections.handshakes.fetch_add(1, Ordering::Relaxed);
@@ -226,20 +215,6 @@ impl Port {
         self.shared.stats.requests.auth_failed.add(1);
         self.shared.client_faults.refused(peer, cause);
     }
-}
-
-/// Returns the identities established by a trusted certificate.
-pub(crate) fn ids_of_certificate(
-    shared: &Shared,
-    certificate: &PeerCertificate,
-) -> Result<Vec<Id>, InvalidCertificate> {
-    let subject = certificate.subject()?;
-    let mut ids = Vec::with_capacity(2);
-    if shared.config.auth.x509_super_user.as_deref() == Some(subject.as_str()) {
-        ids.push(Id::new(access::SUPER, &subject));
-    }
-    ids.push(Id::new(access::X509, &subject));
-    Ok(ids)
 }
 
 /// Counts a handshake while it is in progress.

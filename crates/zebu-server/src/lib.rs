@@ -57,6 +57,7 @@ mod disk_room;
 mod ensemble;
 mod events;
 mod exit;
+mod gate;
 #[cfg(test)]
 mod generated_page;
 mod greeting;

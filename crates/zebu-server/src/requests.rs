@@ -11,6 +11,7 @@ use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
 use crate::conn::ConnHandle;
 use crate::events::NodeEvent;
+use crate::gate;
 use crate::outbox::Queue;
 use crate::shared::Shared;
 use crate::stats::{Collected, Reading, Replies};
@@ -285,10 +286,7 @@ impl Turn<'_> {
     /// Returns whether to refuse a request because authentication is required and the client has not authenticated with
     /// an accepted scheme.
     fn must_authenticate(&self, frame: &RequestFrame<'_>) -> bool {
-        let schemes = self.shared.config.auth.enforced_schemes.as_ref();
-        schemes.is_some_and(|schemes| {
-            !proves_identity(frame.op) && !self.ids.iter().any(|id| schemes.contains(&id.scheme))
-        })
+        gate::lacks_required_id(&self.shared.config, &self.ids) && !proves_identity(frame.op)
     }
 
     /// Estimates how many bytes of child names or ACL entries the node thread would have to copy to answer a request.

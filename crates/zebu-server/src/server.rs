@@ -138,10 +138,11 @@ impl Server {
         let auth = auth_config(&config);
         let mut shared = Shared::new(config, auth, sasl, clock, store, replica);
         shared.stats.quota_refusals = quota_refusals;
+        shared.client_tls.clone_from(&ports.tls);
+        *shared.open_client_ports.get_mut() = addresses;
         let shared = Arc::new(shared);
         let _ = shared.client_addresses.set(addresses);
         let console = Arc::<Console>::default();
-        console.set_client_addresses(addresses);
         shared.certificates.lock().extend(ports.tls.clone());
         shared.stats.startup.load_ms.add(load_ms, 1);
         shared.stats.startup.txns.add(recovered.txns, 1);
@@ -200,6 +201,9 @@ impl Server {
         }
         if let Some(port) = admin {
             port.serve(&server.shared, &server.console);
+            if let Some(notice) = server.shared.config.console_notice() {
+                tracing::warn!("{}", notice.kind);
+            }
         }
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let [address, secure] = addresses.map(|address| address.map(tracing::field::display));

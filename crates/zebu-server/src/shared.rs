@@ -127,6 +127,10 @@ pub(crate) struct Shared {
     pub(crate) snapshot_requests: SnapshotRequests,
     /// Addresses of the plain and secure client ports; set once the sockets are bound.
     pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
+    /// Addresses on which the two client ports listen now. A reconfiguration can move the plain port.
+    pub(crate) open_client_ports: Mutex<[Option<SocketAddr>; 2]>,
+    /// Key and trusted certificates of the client ports, if one of them accepts TLS.
+    pub(crate) client_tls: Option<Arc<TlsContext>>,
     /// The committed ensemble configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
     /// Hands a new client port to the accept loop after a reconfiguration.
@@ -238,6 +242,8 @@ impl Shared {
             words: WordTurns::new(),
             snapshot_requests: SnapshotRequests::default(),
             client_addresses: OnceLock::new(),
+            open_client_ports: Mutex::default(),
+            client_tls: None,
             membership: RwLock::new(membership),
             new_client_port: NewClientPort::default(),
             names: Arc::default(),

@@ -1,15 +1,13 @@
 //! Determines a caller's identities from the credentials it sends.
 
-use std::net::IpAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
 
 use zebu_http::{HeaderMap, Request, header};
 use zebu_node::auth;
 use zebu_proto::{Acl, AclList, Id, Perms};
-use zebu_tls::TlsSettings;
 use zebu_tree::{Settings, access};
 
-use crate::greeting::ids_of_certificate;
+use crate::gate;
 use crate::java_text::Host;
 use crate::shared::Shared;
 
@@ -38,7 +36,7 @@ pub(super) fn has_password(headers: &HeaderMap) -> bool {
 /// As on the client port, any user name and password are accepted. The ACLs decide what the user may do.
 ///
 /// Source: `Commands.handleAuthentication`.
-pub(super) fn identities(shared: &Arc<Shared>, request: &Request) -> Result<Vec<Id>, Refusal> {
+pub(super) async fn identities(shared: &Shared, request: &Request) -> Result<Vec<Id>, Refusal> {
     let field = request.headers.get(header::AUTHORIZATION).ok_or(Refusal::Missing)?;
     let text = str::from_utf8(field.as_bytes()).map_err(|_| Refusal::Invalid)?;
     let (scheme, data) = match text.split_once(' ') {
@@ -47,42 +45,36 @@ pub(super) fn identities(shared: &Arc<Shared>, request: &Request) -> Result<Vec<
         None => (text, None),
     };
     if scheme == access::X509 {
-        let config = &shared.config;
-        if !checks_like_client_port(&config.ensemble.tls.settings, &config.client_tls.settings) {
-            return Err(Refusal::Invalid);
-        }
         let certificate = request.certificates.first().ok_or(Refusal::Invalid)?;
-        return ids_of_certificate(shared, certificate).map_err(|_| Refusal::Invalid);
+        let ids = gate::identify_operator(shared, certificate, request.peer.ip()).await;
+        return ids.ok_or(Refusal::Invalid);
     }
-    let forwarded = shared
-        .config
-        .auth
-        .trusts_forwarded_for
-        .then(|| forwarded_for(&request.headers));
-    let address = Host(forwarded.flatten().unwrap_or(request.peer.ip())).to_string();
+    let address = match address(shared, request) {
+        Some(address) => Host(address).to_string(),
+        // A caller whom the proxy cannot name must not get the proxy's own permissions.
+        None if scheme == access::IP => return Err(Refusal::Invalid),
+        None => String::new(),
+    };
     auth::authenticate(&shared.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
 }
 
-/// Returns the original client address of a proxied request. Source: `IPAuthenticationProvider.getClientIPAddress`.
-fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
-    let addresses = headers.get(FORWARDED_FOR)?.to_str().ok()?;
-    addresses.split(',').next()?.trim().parse().ok()
+/// Returns the caller's address, or `None` if a trusted proxy has reported something that is not an address.
+pub(super) fn address(shared: &Shared, request: &Request) -> Option<IpAddr> {
+    match shared.config.auth.trusts_forwarded_for && request.headers.contains_key(FORWARDED_FOR) {
+        true => forwarded_for(&request.headers),
+        false => Some(request.peer.ip()),
+    }
 }
 
-/// Returns whether the admin port verifies certificates at least as strictly as the client ports do.
-///
-/// The admin port uses the server-to-server TLS settings, so it may accept a certificate that a client port would
-/// reject as revoked or untrusted. Such a certificate must not authenticate a client.
-///
-/// Source: `X509AuthenticationProvider.handleAuthentication`, which checks the certificate again with the settings for
-/// clients.
-fn checks_like_client_port(servers: &TlsSettings, clients: &TlsSettings) -> bool {
-    let (Some(of_servers), Some(of_clients)) = (&servers.trust_store, &clients.trust_store) else {
-        return false;
-    };
-    of_servers.path == of_clients.path
-        && (!clients.crl || (servers.crl && servers.crl_file == clients.crl_file))
-        && (!clients.ocsp || servers.ocsp)
+/// Returns the address that the proxy has appended, to the field or as another field. Everything before it comes from
+/// the caller. Source: `IPAuthenticationProvider.getClientIPAddress` of 3.9.6.
+fn forwarded_for(headers: &HeaderMap) -> Option<IpAddr> {
+    let field = headers.get_all(FORWARDED_FOR).iter().next_back()?;
+    let last = field.as_bytes().rsplit(|byte| *byte == b',').next()?;
+    let last = str::from_utf8(last).ok()?.trim();
+    // Some proxies add the caller's port.
+    let with_port = last.parse::<SocketAddr>().map(|address| address.ip());
+    Some(with_port.or_else(|_| last.parse::<IpAddr>()).ok()?.to_canonical())
 }
 
 /// Returns whether a caller may take snapshots, restore snapshots and shed connections. The caller must be a superuser,
@@ -124,11 +116,20 @@ mod tests {
     use crate::{Config, Server};
 
     #[test]
-    fn client_of_a_proxy_is_the_first_forwarded_address() {
-        let find = |field: &str| forwarded_for(&HeaderMap::from_iter([(FORWARDED_FOR, field.parse().unwrap())]));
-        assert_eq!(find("192.0.2.7, 10.0.0.1"), Some(IpAddr::from([192, 0, 2, 7])));
-        assert_eq!(find("unknown, 10.0.0.1"), None);
-        assert_eq!(forwarded_for(&HeaderMap::new()), None);
+    fn client_of_a_proxy_is_the_last_forwarded_address() {
+        let caller = Some(IpAddr::from([192, 0, 2, 7]));
+        for (fields, expected) in [
+            (&["10.0.0.1, 192.0.2.7"][..], caller),
+            (&["10.0.0.1", "192.0.2.7"], caller),
+            (&["ü,192.0.2.7:4711"], caller),
+            (&["::ffff:192.0.2.7"], caller),
+            (&["10.0.0.1, unknown"], None),
+            (&["10.0.0.1,"], None),
+            (&[], None),
+        ] {
+            let headers = fields.iter().map(|field| (FORWARDED_FOR, field.parse().unwrap()));
+            assert_eq!(forwarded_for(&headers.collect()), expected, "{fields:?}");
+        }
     }
 
     #[test]

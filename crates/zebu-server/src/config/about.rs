@@ -478,7 +478,7 @@ static ABOUT: &[About] = &[
     ),
     about(
         "IPAuthenticationProvider.usexforwardedfor",
-        "true: the admin server takes the address of a caller from the header field X-Forwarded-For",
+        "true: the admin server takes the last address in the header field X-Forwarded-For for that of the caller",
     ),
     // Admin server, metrics and audit log
     about("admin.enableServer", "false: there is no admin server"),
@@ -510,6 +510,10 @@ static ABOUT: &[About] = &[
     about(
         "admin.restore.enabled",
         "true: clients of the admin port can replace all data with a snapshot, see admin.md",
+    ),
+    about(
+        "console.nodes",
+        "who can reach nodes in the console: all visitors (the default), those on this machine, or none",
     ),
     about(
         "metricsProvider.className",

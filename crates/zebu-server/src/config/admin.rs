@@ -1,5 +1,7 @@
 //! Admin server settings.
 
+use super::console::ConsoleNodes;
+
 /// Settings for the admin server, which offers administration and monitoring over HTTP (`admin.*`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admin {
@@ -27,6 +29,8 @@ pub struct Admin {
     pub snapshot_enabled: bool,
     /// Whether clients can replace the data with a snapshot (`admin.restore.enabled`).
     pub restore_enabled: bool,
+    /// Who can reach nodes in the console (`console.nodes`). `None` if the key is not set, which means all visitors.
+    pub console_nodes: Option<ConsoleNodes>,
 }
 
 impl Default for Admin {
@@ -44,6 +48,7 @@ impl Default for Admin {
             rate_limit_interval: 300_000,
             snapshot_enabled: true,
             restore_enabled: true,
+            console_nodes: None,
         }
     }
 }

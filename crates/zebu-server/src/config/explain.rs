@@ -116,9 +116,12 @@ pub fn explain(path: Option<&Path>, properties: &SystemProperties) -> Explanatio
     settings.extend(own_number(&reading.draft));
     settings.extend(separate_list(&reading.draft));
     settings.sort_by_key(|setting| rank(&setting.place, path));
-    let notices = attach(&mut settings, std::mem::take(&mut reading.draft.notices));
+    let mut notices = attach(&mut settings, std::mem::take(&mut reading.draft.notices));
     refuse(&mut settings, &errors);
     let is_valid = errors.is_empty();
+    if is_valid {
+        notices.extend(reading.draft.config.console_notice());
+    }
     Explanation {
         settings,
         notices,

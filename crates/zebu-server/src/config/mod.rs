@@ -34,6 +34,7 @@
 mod about;
 mod admin;
 mod apply;
+mod console;
 mod draft;
 pub(crate) mod dynamic_files;
 mod error;
@@ -64,6 +65,7 @@ mod words;
 mod tests;
 
 pub use admin::Admin;
+pub use console::ConsoleNodes;
 pub use error::ConfigError;
 pub use explain::{ExplainedSetting, Explanation, SettingState, explain};
 pub use metrics::{MetricNames, Metrics};

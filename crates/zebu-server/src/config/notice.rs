@@ -229,6 +229,11 @@ pub enum NoticeKind {
         /// The address that the server uses.
         used: String,
     },
+    /// Other machines can read nodes in the console, and `console.nodes` is not set.
+    OpenConsole {
+        /// The admin port.
+        port: u16,
+    },
     /// An ensemble member has no client port.
     NoClientPort,
     /// The ensemble has fewer than three voting servers, or an even number of them.
@@ -259,6 +264,7 @@ impl Notice {
             | NoticeKind::KeptList { .. }
             | NoticeKind::ClientPortMoved { .. }
             | NoticeKind::NoClientPort
+            | NoticeKind::OpenConsole { .. }
             | NoticeKind::Latin1 => Level::Info,
             NoticeKind::Unknown { .. }
             | NoticeKind::NotSupported { .. }
@@ -421,6 +427,11 @@ impl fmt::Display for NoticeKind {
             ),
             Self::NoClientPort => f.write_str(
                 "\"clientPort\" is not set; clients can connect only from this machine, to a free port that the log names",
+            ),
+            Self::OpenConsole { port } => write!(
+                f,
+                "other machines can read nodes in the console on the admin port {port}, as far as ACLs permit, unlike with Java ZooKeeper; \
+                 set console.nodes=local or off, or console.nodes=all if this is intended"
             ),
             Self::Voters { count, why } => write!(f, "{count} voting servers: {why}"),
         }

@@ -6,10 +6,10 @@ use serde_json::json;
 use zebu_http::{Request, StatusCode, header};
 use zebu_node::auth;
 use zebu_proto::{ErrorCode, Id, Perms, Secret};
-use zebu_tls::ClientAuth;
 use zebu_tree::{NodeView, access};
 
-use super::{Answer, Console, Refusal};
+use super::{Answer, Refusal};
+use crate::gate::{self, Closed, Visitor};
 use crate::java_text::Host;
 use crate::shared::Shared;
 
@@ -17,8 +17,8 @@ use crate::shared::Shared;
 /// forwarding it for a remote user.
 const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/// The sender of a console request. ACL checks treat the sender like a ZooKeeper client with the same IP address and
-/// password.
+/// A visitor who may reach nodes. ACL checks treat the visitor like a ZooKeeper client with the same IP address,
+/// password and certificate.
 pub(super) struct Caller {
     pub(super) peer: SocketAddr,
     pub(super) ids: Vec<Id>,
@@ -26,14 +26,12 @@ pub(super) struct Caller {
     is_here: bool,
     /// User and password, separated by a colon.
     pub(super) login: Option<Secret>,
-    /// Whether this caller would be unable to connect as a normal ZooKeeper client, because it cannot reach any client
-    /// port or lacks the required authentication.
-    is_locked_out: bool,
 }
 
 impl Caller {
-    /// Checks the credentials (`digest USER:PASSWORD`) in the request's `Authorization` header, if it has one.
-    pub(super) fn of(shared: &Shared, console: &Console, request: &Request) -> Result<Self, Refusal> {
+    /// Checks the credentials (`digest USER:PASSWORD`) in the request's `Authorization` header, if it has one. Refuses
+    /// visitors who may not reach nodes.
+    pub(super) async fn admit(shared: &Shared, request: &Request) -> Result<Self, Refusal> {
         let address = Host(request.peer.ip()).to_string();
         let is_forwarded = PROXY_FIELDS.iter().any(|field| request.headers.contains_key(*field));
         let mut ids = match is_forwarded {
@@ -53,32 +51,26 @@ impl Caller {
             ids.extend(proved.ok_or(ErrorCode::AuthFailed)?);
             login = Some(Secret::from(secret));
         }
-        let enforced = shared.config.auth.enforced_schemes.as_ref();
-        let is_locked_out = enforced.is_some_and(|schemes| !ids.iter().any(|id| schemes.contains(&id.scheme)));
-        let is_here = request.peer.ip().is_loopback() && !is_forwarded;
-        let has_no_port = match console.client_ports_of(is_here) {
-            [true, _] => false,
-            [false, true] => {
-                shared.config.client_tls.settings.client_auth == ClientAuth::Need && request.certificates.is_empty()
-            }
-            [false, false] => true,
+        let peer = request.peer;
+        let is_here = peer.ip().is_loopback() && !is_forwarded;
+        let visitor = Visitor {
+            address: peer.ip(),
+            is_here,
+            uses_tls: request.is_secure,
+            certificate: request.certificates.first(),
+            ids,
         };
+        let ids = gate::admit_visitor(shared, visitor).await.inspect_err(|closed| {
+            if let Closed::Certificate(cause) = closed {
+                shared.client_faults.refused(peer, &format!("console: {cause}"));
+            }
+        })?;
         Ok(Self {
-            peer: request.peer,
+            peer,
             ids,
             is_here,
             login,
-            is_locked_out: is_locked_out || has_no_port,
         })
-    }
-
-    /// Returns an error if this console user would not be admitted as a regular ZooKeeper client. For example, the
-    /// server may require an authentication scheme that the user has not logged in with.
-    pub(super) fn check_admitted(&self) -> Result<(), Refusal> {
-        if self.is_locked_out {
-            return Err(ErrorCode::SessionClosedRequireSaslAuth.into());
-        }
-        Ok(())
     }
 
     pub(super) fn may_read(&self, node: &NodeView<'_>) -> bool {

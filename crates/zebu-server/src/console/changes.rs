@@ -147,7 +147,7 @@ fn check_trust(shared: &Shared, caller: &Caller, change: &Change, path: &str) ->
         Change::Delete { .. } => (parent(), Perms::DELETE),
         Change::SetData { .. } => (path, Perms::WRITE),
     };
-    let replica = nodes::serving(shared, caller)?;
+    let replica = nodes::serving(shared)?;
     let Some(node) = replica.tree().node(of) else {
         return Err(ErrorCode::NoNode.into());
     };

@@ -73,7 +73,7 @@ pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
     let most: Option<Vec<Value>> = match found {
         None => None,
         Some(found) => {
-            let replica = nodes::serving(shared, caller)?;
+            let replica = nodes::serving(shared)?;
             let visible = found
                 .iter()
                 .filter(|watched| nodes::is_listed(replica.tree(), &watched.path, caller));

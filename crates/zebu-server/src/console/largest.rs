@@ -33,7 +33,7 @@ pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
     let Some(found) = kept::latest(shared, console, select, measure) else {
         return Ok(json!({ "subtrees": null }));
     };
-    let replica = nodes::serving(shared, caller)?;
+    let replica = nodes::serving(shared)?;
     let tree = replica.tree();
     let visible = found.iter().filter(|large| {
         let is_readable = tree.node(&large.path).is_some_and(|node| caller.may_read(&node));

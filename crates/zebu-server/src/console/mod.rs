@@ -11,14 +11,13 @@
 //! | `clients` | connections | [`clients`] |
 //! | `user` | whether the caller's password is accepted | [`caller`] |
 //!
+//! Documents with paths or data need a [`Caller`], which exists only for visitors that [`crate::gate`] admits.
 //! A caller can read only what the ACLs permit for the caller's identities. `POST`, `PUT` and `DELETE` requests to
 //! `node` create, change and delete a node. These changes go through a client connection ([`own_client`]), so all the
 //! usual client rules apply.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use zebu_http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -57,10 +56,6 @@ pub(crate) struct Console {
     turns: Arc<Semaphore>,
     /// Handle to the threads that serve clients. Set once those threads have started.
     entrance: OnceLock<Entrance>,
-    /// Addresses of the client port and the secure client port. The console shows data only to callers that could reach
-    /// one of these ports. It would otherwise expose the data more widely, because it listens on all addresses by
-    /// default.
-    client_ports: Mutex<[Option<SocketAddr>; 2]>,
 }
 
 impl Default for Console {
@@ -72,7 +67,6 @@ impl Default for Console {
             watched: Kept::default(),
             turns: Arc::new(Semaphore::new(TURNS)),
             entrance: OnceLock::new(),
-            client_ports: Mutex::default(),
         }
     }
 }
@@ -84,19 +78,6 @@ impl Console {
         // Ignore the result. Setting the cell can fail only if it is already set, and this function is called only
         // once.
         let _ = self.entrance.set(entrance);
-    }
-
-    /// Sets the addresses of the client port and the secure client port. Until this is called, no data can be read
-    /// through the console.
-    pub(crate) fn set_client_addresses(&self, addresses: [Option<SocketAddr>; 2]) {
-        *self.client_ports.lock() = addresses;
-    }
-
-    /// Returns which ports a client can reach, as `[client port, secure client port]`. A port on a loopback address is
-    /// reachable only if the client runs on this machine (`is_here`).
-    fn client_ports_of(&self, is_here: bool) -> [bool; 2] {
-        let ports = *self.client_ports.lock();
-        ports.map(|port| port.is_some_and(|port| is_here || !port.ip().to_canonical().is_loopback()))
     }
 
     /// Adds the current counters to the history. Call this about twice a second.
@@ -136,22 +117,25 @@ pub(crate) async fn answer(shared: &Arc<Shared>, console: &Arc<Console>, request
 }
 
 async fn read_or_change(shared: &Arc<Shared>, console: &Arc<Console>, document: &str, request: Request) -> Answer {
-    let caller = Caller::of(shared, console, &request)?;
+    let caller = || Caller::admit(shared, &request);
     if request.method != Method::GET && request.method != Method::HEAD {
         return match document {
-            "node" => changes::change(shared, console, &caller, request).await,
+            "node" => {
+                let caller = caller().await?;
+                changes::change(shared, console, &caller, request).await
+            }
             _ => Err(Refusal::method()),
         };
     }
     match document {
         "status" => Ok(status::status(shared, console)),
         "history" => Ok(console.history.read(shared)),
-        "user" => caller.describe(),
-        "node" => nodes::node(shared, &caller, &request),
-        "children" => nodes::children(shared, console, caller, &request).await,
-        "largest" => largest::largest(shared, console, &caller),
+        "user" => caller().await?.describe(),
+        "node" => nodes::node(shared, &caller().await?, &request),
+        "children" => nodes::children(shared, console, caller().await?, &request).await,
+        "largest" => largest::largest(shared, console, &caller().await?),
         "clients" => clients::clients(shared, console, &request).await,
-        "watches" => clients::watches(shared, console, &caller),
+        "watches" => clients::watches(shared, console, &caller().await?),
         _ => Err(Refusal::new(
             StatusCode::NOT_FOUND,
             "",

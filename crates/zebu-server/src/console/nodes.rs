@@ -22,9 +22,8 @@ const CHILDREN_MAX: usize = 500;
 const DATA_BYTES_MAX: usize = 1 << 20;
 const DATA_BYTES: usize = 64 << 10;
 
-/// Read-locks the tree. Returns an error if this server is not serving clients or would refuse this caller.
-pub(super) fn serving<'a>(shared: &'a Shared, caller: &Caller) -> Result<RwLockReadGuard<'a, Replica>, Refusal> {
-    caller.check_admitted()?;
+/// Read-locks the tree. Returns an error if this server is not serving clients.
+pub(super) fn serving(shared: &Shared) -> Result<RwLockReadGuard<'_, Replica>, Refusal> {
     let replica = shared.replica.read();
     if !replica.is_serving() || !shared.serves_clients() {
         return Err(Refusal::not_serving());
@@ -47,7 +46,7 @@ pub(super) fn node(shared: &Shared, caller: &Caller, request: &Request) -> Answe
     let path = path_of(request)?;
     let bytes_max = number(request, "bytes", DATA_BYTES)?.min(DATA_BYTES_MAX);
     let (data, mut document) = {
-        let replica = serving(shared, caller)?;
+        let replica = serving(shared)?;
         let node = replica.tree().node(path).ok_or(ErrorCode::NoNode)?;
         if !caller.may_read(&node) {
             return Err(ErrorCode::NoAuth.into());
@@ -131,7 +130,7 @@ pub(super) async fn children(shared: &Arc<Shared>, console: &Console, caller: Ca
             Begin::At(name) => names.iter().filter(|other| **other < name.as_str()).count(),
         };
         let page = page(&mut names, from, count);
-        let replica = serving(shared, &caller)?;
+        let replica = serving(shared)?;
         let child = |name: &&str| child(replica.tree(), &path, name, &caller);
         let children: Vec<Value> = page.iter().filter_map(child).collect();
         Ok(json!({ "total": total, "from": from, "children": children }))
@@ -183,7 +182,7 @@ impl Names {
     /// Reads all child names. Long lists are read in several steps to avoid blocking writers.
     fn read(shared: &Shared, caller: &Caller, path: &str) -> Result<Self, Refusal> {
         loop {
-            let replica = serving(shared, caller)?;
+            let replica = serving(shared)?;
             let node = replica.tree().node(path).ok_or(ErrorCode::NoNode)?;
             if !caller.may_read(&node) {
                 return Err(ErrorCode::NoAuth.into());

@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use zebu_http::StatusCode;
 use zebu_proto::ErrorCode;
 
+use crate::gate::Closed;
+
 /// Why the console refused to return a document or make a change.
 #[derive(Debug)]
 pub(super) struct Refusal {
@@ -58,6 +60,15 @@ impl Refusal {
             "NotServing",
             "This server is stopping.",
         )
+    }
+}
+
+impl From<Closed> for Refusal {
+    fn from(closed: Closed) -> Self {
+        Self {
+            text: closed.to_string().into(),
+            ..ErrorCode::SessionClosedRequireSaslAuth.into()
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 use zebu_http::{Body, Content, HeaderMap};
 
 use super::*;
+use crate::config::ConsoleNodes;
 use crate::{Config, Server};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;
@@ -41,9 +42,15 @@ const ALICE_ELSEWHERE: From = From {
 
 impl Trial {
     fn start() -> Self {
+        Self::with_nodes(None)
+    }
+
+    fn with_nodes(nodes: Option<ConsoleNodes>) -> Self {
         let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::for_test(dir.path());
+        config.admin.console_nodes = nodes;
         Self {
-            server: Server::start(Config::for_test(dir.path())).unwrap(),
+            server: Server::start(config).unwrap(),
             runtime: tokio::runtime::Builder::new_current_thread()
                 .enable_all()
                 .build()
@@ -162,10 +169,7 @@ fn invented_user_from_another_machine_changes_nothing() {
     };
     let (status, _) = trial.read(elsewhere, "node?path=/open");
     assert_eq!(status, 403, "the client port is not open to other machines either");
-    trial
-        .server
-        .console
-        .set_client_addresses([Some(SocketAddr::from((ELSEWHERE, 2181))), None]);
+    *trial.server.shared.open_client_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
     assert_eq!(trial.read(elsewhere, "node?path=/open").0, 200);
     assert_eq!(
         trial
@@ -197,7 +201,7 @@ fn callers_without_a_certificate_read_only_what_the_plain_port_would_give_them()
         ([port(ELSEWHERE), port(ELSEWHERE)], 200, 200),
         ([None, port(ELSEWHERE)], 403, 403),
     ] {
-        trial.server.console.set_client_addresses(ports);
+        *trial.server.shared.open_client_ports.lock() = ports;
         let statuses = [here, elsewhere].map(|from| trial.read(from, "node?path=/open").0);
         assert_eq!(statuses, [of_here, of_elsewhere], "{ports:?}");
     }
@@ -213,11 +217,37 @@ fn callers_behind_a_proxy_are_not_users_of_this_machine() {
     };
     assert_eq!(trial.read(behind, "node?path=/open").0, 403);
     let port = Some(SocketAddr::from((ELSEWHERE, 2181)));
-    trial.server.console.set_client_addresses([port, None]);
+    *trial.server.shared.open_client_ports.lock() = [port, None];
     assert_eq!(trial.read(behind, "node?path=/open").0, 200);
     let set = "node?path=/open&version=0";
     assert_eq!(trial.call(behind, Method::PUT, set, "x").0, 403);
     assert_eq!(trial.call(ALICE, Method::PUT, set, "x").0, 200);
+}
+
+#[test]
+fn setting_closes_every_document_with_paths_and_no_other() {
+    let behind = From {
+        uses_proxy: true,
+        ..ALICE
+    };
+    for (nodes, expected) in [
+        (ConsoleNodes::All, [200, 200, 200]),
+        (ConsoleNodes::Local, [200, 403, 403]),
+        (ConsoleNodes::Off, [403, 403, 403]),
+    ] {
+        let trial = Trial::with_nodes(Some(nodes));
+        *trial.server.shared.open_client_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
+        let statuses = |document| [ALICE, ALICE_ELSEWHERE, behind].map(|from| trial.read(from, document).0);
+        for document in ["node?path=/", "children?path=/", "largest", "watches"] {
+            assert_eq!(statuses(document), expected, "{nodes:?} {document}");
+        }
+        for document in ["status", "history", "clients"] {
+            assert_eq!(statuses(document), [200; 3], "{nodes:?} {document}");
+        }
+        assert_eq!(trial.call(ALICE, Method::POST, "node?path=/a", "").0, expected[0]);
+        let (status, _) = trial.call(ALICE_ELSEWHERE, Method::PUT, "node?path=/a&version=0", "");
+        assert_eq!(status, expected[1]);
+    }
 }
 
 #[test]

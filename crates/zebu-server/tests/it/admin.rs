@@ -9,7 +9,7 @@ use zebu_server::Config;
 use crate::ensemble::members::Members;
 use crate::support::certificates::Authority;
 use crate::support::ports::free_port;
-use crate::support::{Client, connect, op, until, watch};
+use crate::support::{Client, connect, op, string, until, watch};
 use crate::tls::{Tunnel, settings};
 use crate::{Running, start};
 
@@ -567,4 +567,28 @@ fn many_requests_at_once_are_answered_or_refused_while_clients_are_served() {
     }
     assert!(answered > 0);
     assert_eq!(get(address, "/readyz").status, 200);
+}
+
+#[test]
+fn caller_behind_a_proxy_has_only_the_address_that_the_proxy_reports() {
+    const SET_ACL: i32 = 7;
+    let (running, address) = start_with_port(|config| {
+        config.auth.trusts_forwarded_for = true;
+        config.admin.rate_limit_interval = 0;
+    });
+    let int = |number: i32| number.to_be_bytes().to_vec();
+    let acl = [string("/"), int(1), int(31), string("ip"), string("127.0.0.1"), int(-1)];
+    assert_eq!(Client::new(running.address, 30_000).call(SET_ACL, &acl.concat()).err, 0);
+    for (chain, status) in [
+        ("192.0.2.7, 127.0.0.1", 200),
+        ("127.0.0.1, 192.0.2.7", 403),
+        ("unknown", 401),
+    ] {
+        let fields = format!("authorization: ip\r\nx-forwarded-for: {chain}\r\n");
+        assert_eq!(
+            ask(address, "GET /commands/snapshot", &fields).status,
+            status,
+            "{chain}"
+        );
+    }
 }

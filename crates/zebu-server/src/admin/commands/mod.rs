@@ -176,7 +176,7 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
         let error = "This ZooKeeper instance is not currently serving requests";
         return failure(StatusCode::OK, name, error.to_owned());
     };
-    if let Err((status, error)) = check_access(admin, shared, command, &request) {
+    if let Err((status, error)) = check_access(admin, shared, command, &request).await {
         log_refusal(shared, command, request.peer, error);
         return failure(status, name, error.to_owned());
     }
@@ -212,7 +212,7 @@ fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'st
 
 /// Checks whether the caller may use a command. The order of the checks and the errors for missing and invalid
 /// credentials match Java ZooKeeper.
-fn check_access(
+async fn check_access(
     admin: &Admin,
     shared: &Arc<Shared>,
     command: &Command,
@@ -241,10 +241,12 @@ fn check_access(
     if command.access != Access::Administrators {
         return Ok(());
     }
-    let ids = credentials::identities(shared, request).map_err(|refusal| match refusal {
-        Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
-        Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
-    })?;
+    let ids = credentials::identities(shared, request)
+        .await
+        .map_err(|refusal| match refusal {
+            Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
+            Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
+        })?;
     match credentials::may_administer(shared, &ids) {
         true => Ok(()),
         false => Err((

@@ -1,8 +1,9 @@
 //! Configuration keys for the admin server.
 
+use super::super::console::ConsoleNodes;
 use super::super::value::{INT_MAX, Set};
 use super::PropertyName::Prefixed;
-use super::{Key, flag, nothing, switch, used};
+use super::{Key, flag, nothing, switch, text, used};
 
 /// Parses `admin.commandURL`, the URL prefix for admin commands. The prefix does not apply to other admin pages, such
 /// as `/console`.
@@ -79,5 +80,9 @@ pub(super) static KEYS: &[Key] = &[
     }),
     flag("admin.restore.enabled", Prefixed, |d, on| {
         d.config.admin.restore_enabled = on;
+    }),
+    text("console.nodes", Prefixed, "all, local or off", |d, text| {
+        d.config.admin.console_nodes = Some(ConsoleNodes::parse(text)?);
+        Some(())
     }),
 ];

@@ -326,6 +326,9 @@ const CHANGES: &[(&str, Change)] = &[
     ("admin.rateLimiterIntervalInMS=7", |c| c.admin.rate_limit_interval = 7),
     ("admin.snapshot.enabled=false", |c| c.admin.snapshot_enabled = false),
     ("admin.restore.enabled=false", |c| c.admin.restore_enabled = false),
+    ("console.nodes=local", |c| {
+        c.admin.console_nodes = Some(crate::config::ConsoleNodes::Local)
+    }),
 ];
 
 /// These keys are valid only in combination with other settings or files, so they have tests of their own.

@@ -80,7 +80,7 @@ export class Branch {
     } catch (error) {
       this.error = error;
       this.isLoaded = true;
-      if (error.code === "NoNode" || error.code === "NoAuth") this.total = 0;
+      if (error.code === "NoNode" || error.status === 403) this.total = 0;
       // Try again at the next refresh.
     }
     return true;

@@ -44,11 +44,21 @@ export class Clients {
     if (Date.now() - this.read < REFRESH_MS) return;
     this.read = Date.now();
     try {
-      const [list, watches] = await Promise.all([read("clients", { count: this.shown }), read("watches")]);
+      const [list] = await Promise.all([read("clients", { count: this.shown }), this.updateWatches()]);
       this.fill(list);
-      this.fillWatches(watches);
     } catch (error) {
       if (error.status !== 0) setText(this.detail, error.message);
+    }
+  }
+
+  /** Visitors who may not see nodes get no watched paths, but still the clients. */
+  async updateWatches() {
+    try {
+      this.fillWatches(await read("watches"));
+    } catch (error) {
+      if (error.status === 0) return;
+      setAttribute(this.watched.whole, "hidden", true);
+      setText(this.watchNote, error.message);
     }
   }
 

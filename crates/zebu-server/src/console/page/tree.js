@@ -227,7 +227,7 @@ function contents(node) {
   if (node.name === undefined) return [twist, element("span", { class: "name" }, "…")];
   const details = [];
   if (node.kind) details.push(node.kind);
-  if (node.own?.error) details.push(node.own.error.code === "NoAuth" ? "not readable" : "no answer");
+  if (node.own?.error) details.push(node.own.error.status === 403 ? "not readable" : "no answer");
   else if (node.isHidden) details.push("not readable");
   else if (node.children > 0) details.push(number(node.children));
   else if (node.bytes > 0) details.push(bytes(node.bytes));

@@ -1,0 +1,159 @@
+//! Decides who may reach node data, for every port.
+//!
+//! [`admit`] has the rules of a client port that accepts TLS, and [`lacks_required_id`] the rule for logins. Clients
+//! meet them on their own connection. A visitor of the console meets the same functions in [`admit_visitor`], which
+//! tries each client port on the visitor's behalf. The ACLs then decide about each node.
+
+use std::net::{IpAddr, SocketAddr};
+
+use zebu_proto::Id;
+use zebu_tls::{ClientAuth, PeerCertificate, TlsContext, TlsError, TlsSettings};
+use zebu_tree::access;
+
+use crate::config::{Config, ConsoleNodes};
+use crate::shared::Shared;
+
+/// Somebody who asks the admin port for nodes.
+pub(crate) struct Visitor<'a> {
+    pub(crate) address: IpAddr,
+    /// Whether the visitor is on this machine, and not behind a proxy.
+    pub(crate) is_here: bool,
+    pub(crate) uses_tls: bool,
+    /// The certificate that the admin port has accepted, by the settings for servers.
+    pub(crate) certificate: Option<&'a PeerCertificate>,
+    /// Identities from the address and the password.
+    pub(crate) ids: Vec<Id>,
+}
+
+/// Why a visitor gets no nodes. The console shows the text.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Closed {
+    #[error("The console of this server shows no nodes (console.nodes=off).")]
+    Off,
+    #[error("The console shows nodes only on the server's own machine (console.nodes=local).")]
+    NotLocal,
+    #[error("Nodes are shown only over HTTPS, to visitors with a certificate (admin.needClientAuth).")]
+    NoCertificate,
+    #[error("This server accepts clients only from its own machine, and shows nodes only there.")]
+    NoPort,
+    #[error("Clients must use TLS, so nodes are shown only over HTTPS (admin.portUnification or admin.forceHttps).")]
+    PlainText,
+    #[error(
+        "Nodes are shown only with a certificate that the client port accepts; the console asks for one with admin.needClientAuth=true."
+    )]
+    Certificate(#[source] TlsError),
+    #[error(
+        "Clients must identify themselves (enforce.auth.schemes). The console accepts digest logins and certificates, but not SASL."
+    )]
+    NoLogin,
+}
+
+/// Admits a TLS client whose certificate, if it has one, has been verified by the settings for clients.
+/// Returns the identities that the certificate proves.
+///
+/// Source: `X509AuthenticationProvider.handleAuthentication`.
+pub(crate) fn admit(
+    config: &Config,
+    certificate: Option<&PeerCertificate>,
+    address: IpAddr,
+) -> Result<Vec<Id>, TlsError> {
+    let Some(certificate) = certificate else {
+        return Ok(Vec::new());
+    };
+    certificate.check_names(
+        &[address.to_canonical().to_string()],
+        config.client_tls.settings.host_names.of_clients,
+    )?;
+    let subject = certificate.subject()?;
+    let mut ids = Vec::with_capacity(2);
+    if config.auth.x509_super_user.as_deref() == Some(subject.as_str()) {
+        ids.push(Id::new(access::SUPER, &subject));
+    }
+    ids.push(Id::new(access::X509, &subject));
+    Ok(ids)
+}
+
+/// Returns whether the server enforces authentication, and none of `ids` has an accepted scheme.
+pub(crate) fn lacks_required_id(config: &Config, ids: &[Id]) -> bool {
+    let schemes = config.auth.enforced_schemes.as_ref();
+    schemes.is_some_and(|schemes| !ids.iter().any(|id| schemes.contains(&id.scheme)))
+}
+
+/// Admits a visitor if the console is open to them and a client port would let them in. Returns the identities that
+/// they would have there.
+pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> Result<Vec<Id>, Closed> {
+    let config = &shared.config;
+    match config.admin.console_nodes.unwrap_or_default() {
+        ConsoleNodes::Off => return Err(Closed::Off),
+        ConsoleNodes::Local if !visitor.is_here => return Err(Closed::NotLocal),
+        ConsoleNodes::Local | ConsoleNodes::All => {}
+    }
+    // The admin port itself asks only its TLS clients for a certificate, and may accept plain text too.
+    if config.admin.need_client_auth && visitor.certificate.is_none() {
+        return Err(Closed::NoCertificate);
+    }
+    let proved = try_client_ports(shared, &visitor).await?;
+    visitor.ids.extend(proved);
+    match lacks_required_id(config, &visitor.ids) {
+        true => Err(Closed::NoLogin),
+        false => Ok(visitor.ids),
+    }
+}
+
+/// Returns the identities from the visitor's certificate on the client port that grants the most.
+async fn try_client_ports(shared: &Shared, visitor: &Visitor<'_>) -> Result<Vec<Id>, Closed> {
+    let is_reached = |port: SocketAddr| visitor.is_here || !port.ip().to_canonical().is_loopback();
+    let ports = *shared.open_client_ports.lock();
+    let [reaches_plain, reaches_secure] = ports.map(|port| port.is_some_and(is_reached));
+    let reaches_tls = reaches_secure || reaches_plain && shared.config.client_tls.port_unification;
+    let over_tls = match shared.client_tls.as_deref().filter(|_| reaches_tls) {
+        None => Err(Closed::NoPort),
+        Some(_) if !visitor.uses_tls => Err(Closed::PlainText),
+        Some(tls) => verify_and_admit(&shared.config, tls, visitor.certificate, visitor.address)
+            .await
+            .map_err(Closed::Certificate),
+    };
+    match over_tls {
+        Err(_) if reaches_plain => Ok(Vec::new()),
+        decided => decided,
+    }
+}
+
+async fn verify_and_admit(
+    config: &Config,
+    tls: &TlsContext,
+    certificate: Option<&PeerCertificate>,
+    address: IpAddr,
+) -> Result<Vec<Id>, TlsError> {
+    admit(config, tls.check_client(certificate).await?, address)
+}
+
+/// Returns the identities that a certificate proves to an admin command, or `None` if the settings for clients refuse
+/// the certificate. The admin port has verified it only by the settings for servers.
+pub(crate) async fn identify_operator(
+    shared: &Shared,
+    certificate: &PeerCertificate,
+    address: IpAddr,
+) -> Option<Vec<Id>> {
+    let config = &shared.config;
+    let clients = &config.client_tls.settings;
+    match shared
+        .client_tls
+        .as_deref()
+        .filter(|_| clients.client_auth != ClientAuth::None)
+    {
+        Some(tls) => verify_and_admit(config, tls, Some(certificate), address).await.ok(),
+        // No client port verifies certificates, so the admin port must have made the same checks.
+        None if is_as_strict(&config.ensemble.tls.settings, clients) => admit(config, Some(certificate), address).ok(),
+        None => None,
+    }
+}
+
+fn is_as_strict(servers: &TlsSettings, clients: &TlsSettings) -> bool {
+    let (Some(of_servers), Some(of_clients)) = (&servers.trust_store, &clients.trust_store) else {
+        return false;
+    };
+    of_servers.path == of_clients.path
+        && (!clients.crl || (servers.crl && servers.crl_file == clients.crl_file))
+        && (!clients.ocsp || servers.ocsp)
+}
