@@ -32,6 +32,23 @@ fn built_on(seconds: i64) -> String {
     )
 }
 
+/// Text from a client, with control characters and line breaks written as in Java source: a TAB is `\u0009`. Such text
+/// cannot forge lines or fields, or control a terminal.
+pub(crate) struct Escaped<'a>(pub(crate) &'a str);
+
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut written = 0;
+        for (at, c) in self.0.char_indices() {
+            if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
+                write!(f, "{}\\u{:04x}", &self.0[written..at], u32::from(c))?;
+                written = at + c.len_utf8();
+            }
+        }
+        f.write_str(&self.0[written..])
+    }
+}
+
 /// A number, formatted like a Java `double` rounded to four decimal places: `0.0`, `2.015`.
 ///
 /// Source: `AvgMinMaxCounter.getAvg`.

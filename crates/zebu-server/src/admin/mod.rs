@@ -22,7 +22,7 @@ use zebu_tls::{ClientAuth, TlsContext, TlsSettings, Use};
 use self::commands::RateLimit;
 use self::foreign::{has_foreign_host, is_foreign};
 use crate::admission::{Descriptors, User};
-use crate::config::{self, Config, Listen, is_secret, without_password};
+use crate::config::{self, Config, Listen};
 use crate::console;
 use crate::console::Console;
 use crate::listeners::bind;
@@ -155,29 +155,7 @@ fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
 /// Reads a standalone server's configuration file and replaces secrets with `***`.
 fn file_text(config: &Config) -> Option<String> {
     let path = config.file.as_ref().filter(|_| !config.is_distributed())?;
-    let text = String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned();
-    Some(without_secrets(&text))
-}
-
-fn without_secrets(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    let mut hides_next = false;
-    for line in text.lines() {
-        // Strip comment markers before reading the key, because a commented-out line may contain a secret too.
-        let start = line.trim_start_matches([' ', '\t', '\u{c}', '#', '!']);
-        let key = start.split(['=', ':', ' ', '\t', '\u{c}']).next().unwrap_or_default();
-        // Treat any key that contains a backslash as secret. With escape sequences, the key of a secret setting can be
-        // spelled in a way that `is_secret` does not recognize.
-        let is_secret = is_secret(key) || key.contains('\\');
-        match (hides_next, is_secret) {
-            (true, _) => {}
-            (false, true) => shown = shown + key + "=***\n",
-            (false, false) => shown = shown + &without_password(line) + "\n",
-        }
-        // A line that ends with a backslash continues on the next line.
-        hides_next = (hides_next || is_secret) && line.ends_with('\\');
-    }
-    shown
+    config::redacted_file(path)
 }
 
 /// Determines whether the admin port accepts plain text, TLS or both. TLS uses the server-to-server keys and
@@ -310,27 +288,6 @@ mod tests {
     use super::*;
     use crate::Server;
     use crate::stalled_tests::support::certificates::Authority;
-
-    #[test]
-    fn secrets_of_the_configuration_file_are_hidden() {
-        assert_eq!(
-            without_secrets("# ssl.keyStore.password=x\n"),
-            "ssl.keyStore.password=***\n"
-        );
-        assert_eq!(
-            without_secrets("ssl.keyStore.pass\\\n  word=x\na=1\n"),
-            "ssl.keyStore.pass\\=***\na=1\n"
-        );
-        assert_eq!(
-            without_secrets("my.passphrase=x\notlp.endpoint=http\\://user:x@host:4318\n"),
-            "my.passphrase=***\notlp.endpoint=http\\://...@host:4318\n"
-        );
-        let text = "a=1\n ssl.keyStore.password = x\\\n  y\\\n  z\nb=2\nssl.keyStore.passwordPath=/f\n\
-                    DigestAuthenticationProvider.superDigest:super:abc\n";
-        let shown = "a=1\nssl.keyStore.password=***\nb=2\nssl.keyStore.passwordPath=/f\n\
-                     DigestAuthenticationProvider.superDigest=***\n";
-        assert_eq!(without_secrets(text), shown);
-    }
 
     /// A failed TLS handshake must be logged with its cause. The server records each logged error in `client_faults` to
     /// suppress duplicates, so the test checks that record instead of capturing the log.

@@ -15,6 +15,7 @@ use zebu_tree::access;
 
 use super::time::TimeText;
 use crate::account;
+use crate::java_text::Escaped;
 
 /// The text between the timestamp and the first field of an audit line: the log level and the name of Java's audit
 /// logger.
@@ -250,15 +251,8 @@ fn escape(out: &mut Vec<u8>, value: &[u8]) {
     if is_printable_ascii(value) {
         return out.extend_from_slice(value);
     }
-    for c in String::from_utf8_lossy(value).chars() {
-        if c.is_control() || matches!(c, '\u{2028}' | '\u{2029}') {
-            // Four hex digits are enough for every character that is escaped here.
-            let digit = |shift: u32| b"0123456789abcdef"[((u32::from(c) >> shift) & 0xf) as usize];
-            out.extend_from_slice(&[b'\\', b'u', digit(12), digit(8), digit(4), digit(0)]);
-        } else {
-            out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
-        }
-    }
+    // Writing to a vector never fails.
+    let _ = write!(out, "{}", Escaped(&String::from_utf8_lossy(value)));
 }
 
 /// Returns whether a value is all printable ASCII and so needs no escaping. Checks eight bytes at a time, because

@@ -48,6 +48,7 @@ mod observing;
 mod one_line;
 mod protection;
 mod reading;
+mod redacted;
 mod replace;
 mod sections;
 mod security;
@@ -71,9 +72,9 @@ pub use explain::{ExplainedSetting, Explanation, SettingState, explain};
 pub use metrics::{MetricNames, Metrics};
 pub use notice::{Level, Notice, NoticeKind, Place};
 pub use observing::{Audit, Log, LogFormat, Spans};
-pub(crate) use one_line::without_password;
 pub use reading::tls_of_client;
 pub(crate) use reading::{preferred, resolve};
+pub(crate) use redacted::redacted_file;
 pub use sections::{
     Auth, ConnectionThrottle, ContainerSweep, DigestAlgorithm, Ensemble, LargeRequests, Limits, Listen, Notifications,
     PeerConnections, Purge, RequestThrottle, Sessions, SnapshotCompression, Storage, SuperDigest, Znodes,
@@ -81,5 +82,4 @@ pub use sections::{
 pub use security::{ClientTls, Kerberos, QuorumSasl, QuorumTls, Sasl};
 pub use server::Config;
 pub use system::SystemProperties;
-pub(crate) use table::is_secret;
 pub use words::FourLetterWords;

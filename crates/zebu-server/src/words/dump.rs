@@ -14,7 +14,7 @@ use zebu_proto::{Millis, SessionId, WallMillis};
 use super::connections;
 use crate::conn::Conn;
 use crate::events::{NodeEvent, ServerNode};
-use crate::java_text::{Address, Date};
+use crate::java_text::{Address, Date, Escaped};
 use crate::shared::{ServerRole, Shared};
 
 /// Number of sessions that the node thread copies at a time. Copying this many takes about 10 µs.
@@ -147,7 +147,7 @@ fn dump_ephemerals(shared: &Shared, out: &mut String) {
     for session in owners {
         let _ = writeln!(out, "{session}:");
         each_ephemeral(shared, session, |path| {
-            let _ = writeln!(out, "\t{path}");
+            let _ = writeln!(out, "\t{}", Escaped(&path));
         });
     }
 }

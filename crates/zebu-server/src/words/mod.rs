@@ -13,6 +13,7 @@
 //!
 //! * dates are in UTC; Java uses the time zone of the machine;
 //! * lists are sorted (connections by age, sessions by id, paths by name); Java uses the order of its hash tables;
+//! * control characters and line breaks in paths are escaped;
 //! * `dump` lists connections on a port with TLS too; Java lists them only on a port without TLS;
 //! * `mntr` reports 0 for stages that zebu does not have (`metrics::table`);
 //! * `envi` shows `<NA>` for properties of a JVM, and reports the memory of the process and the machine.

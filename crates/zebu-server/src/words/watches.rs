@@ -9,6 +9,7 @@ use std::sync::Arc;
 use zebu_node::{Connection, WatchCursor};
 use zebu_proto::SessionId;
 
+use crate::java_text::Escaped;
 use crate::shared::Shared;
 
 /// Number of watches to copy while holding the watch table's lock. Copying this many takes about 100 µs.
@@ -29,7 +30,7 @@ pub(super) fn by_session(shared: &Shared) -> String {
     for (session, paths) in paths_of_sessions(shared) {
         let _ = writeln!(out, "{session}");
         for path in paths {
-            let _ = writeln!(out, "\t{path}");
+            let _ = writeln!(out, "\t{}", Escaped(&path));
         }
     }
     out.push('\n');
@@ -40,7 +41,7 @@ pub(super) fn by_session(shared: &Shared) -> String {
 pub(super) fn by_path(shared: &Shared) -> String {
     let mut out = String::new();
     for (path, sessions) in sessions_of_paths(shared) {
-        let _ = writeln!(out, "{path}");
+        let _ = writeln!(out, "{}", Escaped(&path));
         for session in sessions {
             let _ = writeln!(out, "\t{session}");
         }

@@ -470,3 +470,16 @@ fn dirs_reports_the_sizes_of_the_directories() {
     assert_eq!(running.word("dirs"), expected);
     drop(running.server);
 }
+
+#[test]
+fn paths_cannot_forge_lines_or_control_a_terminal() {
+    let running = start(|_| {});
+    let mut client = Client::new(running.address, 30_000);
+    client.call(op::EXISTS, &watch("/ä\n\t0x1\u{1b}[2J"));
+    for name in ["wchc", "wchp"] {
+        let answer = running.word(name);
+        assert!(answer.contains("/ä\\u000a\\u00090x1\\u001b[2J\n"), "{answer:?}");
+    }
+    client.create("/a\u{2028}b", b"", 1);
+    assert!(running.word("dump").contains("\t/a\\u2028b\n"));
+}
