@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use zebu_node::ClientRequests;
 use zebu_proto::txn::{Txn, TxnRecord};
-use zebu_proto::{OpCode, SessionId, WallMillis, Xid};
+use zebu_proto::{Id, OpCode, SessionId, WallMillis, Xid};
 use zebu_tree::Outcome;
 
-use super::lines::ServerEvent;
+use super::lines::{RestoreStage, ServerEvent};
 use crate::clock;
 use crate::config::Audit;
 
@@ -44,7 +44,7 @@ pub(super) struct Entries {
     changes: Vec<Change>,
     /// Paths of all changed nodes.
     paths: Vec<u8>,
-    /// Total length of the requests.
+    /// Total length of the requests, and of the identities that they keep alive.
     request_bytes: usize,
 }
 
@@ -67,6 +67,8 @@ pub(super) enum Kind {
     Forgotten,
     /// Something happened to the server itself.
     Server(ServerEvent),
+    /// A caller of the admin port, who has these identities, restores a snapshot.
+    Restore(Box<[Id]>, RestoreStage),
 }
 
 pub(super) struct Applied {
@@ -97,7 +99,7 @@ impl Journal {
 
     /// Records a batch of client requests that the server has just handled.
     pub(crate) fn asked(&mut self, requests: ClientRequests) {
-        self.entries.request_bytes += requests.frames.heap_bytes();
+        self.entries.request_bytes += requests.frames.heap_bytes() + bytes_of(&requests.ids);
         self.entries.requests.push((self.entries.events.len(), requests));
     }
 
@@ -187,6 +189,10 @@ impl Entries {
     }
 }
 
+fn bytes_of(ids: &[Id]) -> usize {
+    ids.iter().map(|id| size_of::<Id>() + id.id.len()).sum()
+}
+
 fn is_failure(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Error(_) => true,
@@ -250,6 +256,16 @@ impl AuditLog {
     pub(crate) fn server(&self, event: ServerEvent) {
         let mut entries = Entries::default();
         entries.add_event(SessionId::NONE, Kind::Server(event));
+        self.put(entries);
+    }
+
+    /// Adds an event of the admin command `restore`. `ids` are the caller's identities, including the address.
+    pub(crate) fn restore(&self, ids: &[Id], stage: RestoreStage) {
+        let mut entries = Entries {
+            request_bytes: bytes_of(ids),
+            ..Entries::default()
+        };
+        entries.add_event(SessionId::NONE, Kind::Restore(ids.into(), stage));
         self.put(entries);
     }
 

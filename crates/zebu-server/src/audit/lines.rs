@@ -29,6 +29,12 @@ const SUCCESS: &str = "\tresult=success\n";
 const FAILURE: &str = "\tresult=failure\n";
 const INVOKED: &str = "\tresult=invoked\n";
 
+/// Client fields above this length are written in full only once. A client can invent 64 KiB of user names. Repeated
+/// for each operation of a multi, they would push all other events out of the queue and the rotated files.
+const FIELDS_BYTES_MAX: usize = 1024;
+/// Length to which such a list of users is cut in the later lines.
+const SHORT_USERS_BYTES: usize = 256;
+
 /// Writes audit log lines.
 pub(super) struct Lines {
     pub(super) text: Vec<u8>,
@@ -41,6 +47,8 @@ pub(super) struct Lines {
 pub(super) struct Client {
     /// The `session`, `user` and `ip` fields.
     fields: Vec<u8>,
+    /// Replaces `fields` after the first line, if they are longer than [`FIELDS_BYTES_MAX`].
+    short_fields: Option<Vec<u8>>,
     /// This client's last successful operation, such as `setData`. The `success` field caches the fixed part of that
     /// operation's log line, because clients often repeat an operation.
     operation: &'static str,
@@ -64,6 +72,16 @@ pub(crate) enum ServerEvent {
     Stopped,
 }
 
+/// How far a restore has come.
+#[derive(Clone, Copy)]
+pub(crate) enum RestoreStage {
+    /// The caller is authorized. If the server crashes during the restore, this is the only trace of the changes.
+    Invoked,
+    Succeeded,
+    /// The restore was refused or interrupted.
+    Failed,
+}
+
 impl Lines {
     pub(super) fn new() -> Self {
         Self {
@@ -85,13 +103,15 @@ impl Lines {
         self.text.extend_from_slice(client.success(operation));
         self.text.extend_from_slice(target);
         self.text.extend_from_slice(SUCCESS.as_bytes());
+        client.shorten();
     }
 
     /// Adds an audit line for a rejected write. `target` is `None` if the request does not name a node.
-    pub(super) fn failure(&mut self, client: &Client, operation: &str, target: Option<&[u8]>) {
+    pub(super) fn failure(&mut self, client: &mut Client, operation: &str, target: Option<&[u8]>) {
         self.begin(ERROR);
         self.text.extend_from_slice(&client.fields);
         self.end(operation, target, FAILURE);
+        client.shorten();
     }
 
     /// Adds a line for an ephemeral node that was deleted because its session ended.
@@ -113,6 +133,19 @@ impl Lines {
         self.begin(level);
         field(&mut self.text, "user=", &self.account);
         self.end(operation, None, result);
+    }
+
+    /// Adds a line for the admin command `restore`, whose caller has no session. Java ZooKeeper does not log it.
+    pub(super) fn restore(&mut self, ids: &[Id], stage: RestoreStage) {
+        let (level, result) = match stage {
+            RestoreStage::Invoked => (INFO, INVOKED),
+            RestoreStage::Succeeded => (INFO, SUCCESS),
+            RestoreStage::Failed => (ERROR, FAILURE),
+        };
+        self.begin(level);
+        self.text
+            .extend_from_slice(identity_fields(ids, FIELDS_BYTES_MAX).trim_ascii_start());
+        self.end("restore", Some(b"/"), result);
     }
 
     fn begin(&mut self, level: &str) {
@@ -146,16 +179,26 @@ impl Target<'_> {
 
 impl Client {
     pub(super) fn new(session: SessionId, ids: &[Id]) -> Self {
-        let mut fields = Vec::new();
-        write_session(&mut fields, session);
-        write_users(&mut fields, ids);
-        if let Some(address) = ids.iter().find(|id| id.scheme == access::IP) {
-            field(&mut fields, "\tip=", &address.id);
-        }
+        let with_users = |bytes_max| {
+            let mut fields = Vec::new();
+            write_session(&mut fields, session);
+            fields.extend(identity_fields(ids, bytes_max));
+            fields
+        };
+        let fields = with_users(usize::MAX);
         Self {
+            short_fields: (fields.len() > FIELDS_BYTES_MAX).then(|| with_users(SHORT_USERS_BYTES)),
             fields,
             operation: "",
             success: Vec::new(),
+        }
+    }
+
+    fn shorten(&mut self) {
+        if let Some(fields) = self.short_fields.take() {
+            self.fields = fields;
+            self.operation = "";
+            self.success = Vec::new();
         }
     }
 
@@ -180,6 +223,21 @@ impl Client {
 fn write_session(out: &mut Vec<u8>, session: SessionId) {
     // Writing to a vector never fails.
     let _ = write!(out, "session={session}");
+}
+
+/// Returns the fields `user` and `ip`, each after a TAB. A `user` field above `users_bytes_max` is cut and ends with `...`.
+fn identity_fields(ids: &[Id], users_bytes_max: usize) -> Vec<u8> {
+    let mut fields = Vec::new();
+    write_users(&mut fields, ids);
+    if fields.len() > users_bytes_max {
+        let cut = str::from_utf8(&fields[..users_bytes_max]);
+        fields.truncate(cut.map_or_else(|error| error.valid_up_to(), str::len));
+        fields.extend_from_slice(b"...");
+    }
+    if let Some(address) = ids.iter().find(|id| id.scheme == access::IP) {
+        field(&mut fields, "\tip=", &address.id);
+    }
+    fields
 }
 
 /// Appends the names of all the client's identities, with the IP address last. Java ZooKeeper writes them in no
@@ -341,7 +399,7 @@ mod tests {
             " INFO o.a.z.a.Slf4jAuditLogger: session=0x100006f3d0a0000\tuser=ann,127.0.0.1\tip=127.0.0.1\toperation=setAcl\tznode=/app/cfg\tacl=world:anyone:cdrwaip:127.0.0.1:r\tresult=success\n"
         );
         assert_eq!(
-            line(|lines| lines.failure(&client(), "multiOperation", None)),
+            line(|lines| lines.failure(&mut client(), "multiOperation", None)),
             " ERROR o.a.z.a.Slf4jAuditLogger: session=0x100006f3d0a0000\tuser=ann,127.0.0.1\tip=127.0.0.1\toperation=multiOperation\tresult=failure\n"
         );
         assert_eq!(

@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 
 pub(crate) use self::journal::{AuditLog, Journal, path_of};
 use self::lines::Lines;
-pub(crate) use self::lines::ServerEvent;
+pub(crate) use self::lines::{RestoreStage, ServerEvent};
 use self::output::Output;
 use self::queue::{LineQueue, LineSender};
 use self::recorder::Recorder;

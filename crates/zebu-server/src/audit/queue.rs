@@ -1,13 +1,14 @@
 //! Queue of lines waiting to be written to the audit log.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
 /// Maximum total size of the queued lines, in bytes. This is enough for more than 200,000 lines.
 const WAITING_BYTES_MAX: usize = 32 << 20;
-/// Maximum memory retained by an empty queue, in bytes.
-const KEPT_BYTES_MAX: usize = 2 << 20;
+/// Capacity of a chunk of lines. The writer takes one chunk at a time, so little memory is in use outside the queue.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Queue of lines. If it is full because the disk is slow, further lines are dropped and counted.
 #[derive(Default)]
@@ -18,8 +19,10 @@ pub(super) struct LineQueue {
 
 #[derive(Default)]
 struct Waiting {
-    /// Complete lines.
-    text: Vec<u8>,
+    /// Chunks of complete lines.
+    chunks: VecDeque<Vec<u8>>,
+    /// Total capacity of the chunks.
+    bytes: usize,
     /// Number of lines dropped since the last call to `take` because the queue was full.
     lost: u64,
     is_over: bool,
@@ -27,9 +30,9 @@ struct Waiting {
 
 /// The result of `LineQueue::take`: how many lines were dropped, and whether the queue is closed.
 pub(super) struct Taken {
-    /// Number of lines that were dropped because the queue was full, counted since the queue was last emptied.
+    /// Number of lines that were dropped because the queue was full, counted since the previous call.
     pub(super) lost: u64,
-    /// Whether the queue is closed, meaning that no more lines will arrive.
+    /// Whether the queue is closed and empty, meaning that no more lines will arrive.
     pub(super) is_last: bool,
 }
 
@@ -43,11 +46,17 @@ impl LineSender {
             return;
         }
         let mut waiting = self.0.waiting.lock();
-        if waiting.text.is_empty() {
+        let capacity = text.len().max(CHUNK_BYTES);
+        if let Some(last) = waiting.chunks.back_mut()
+            && last.len() + text.len() <= last.capacity()
+        {
+            last.append(text);
+        } else if waiting.chunks.is_empty() || waiting.bytes + capacity <= WAITING_BYTES_MAX {
             // An empty queue accepts lines of any length.
-            std::mem::swap(&mut waiting.text, text);
-        } else if waiting.text.len() + text.len() <= WAITING_BYTES_MAX {
-            waiting.text.append(text);
+            let mut chunk = Vec::with_capacity(capacity);
+            chunk.append(text);
+            waiting.bytes += chunk.capacity();
+            waiting.chunks.push_back(chunk);
         } else {
             waiting.lost += count(text);
             text.clear();
@@ -65,19 +74,18 @@ impl Drop for LineSender {
 }
 
 impl LineQueue {
-    /// Waits until the queue contains lines or is closed. Then replaces the contents of `text` with all lines from the
-    /// queue.
+    /// Waits until the queue contains lines or is closed. Then replaces the contents of `text` with the oldest
+    /// chunk.
     pub(super) fn take(&self, text: &mut Vec<u8>) -> Taken {
-        text.clear();
-        text.shrink_to(KEPT_BYTES_MAX);
         let mut waiting = self.waiting.lock();
-        while waiting.text.is_empty() && !waiting.is_over {
+        while waiting.chunks.is_empty() && !waiting.is_over {
             self.has_work.wait(&mut waiting);
         }
-        std::mem::swap(&mut waiting.text, text);
+        *text = waiting.chunks.pop_front().unwrap_or_default();
+        waiting.bytes -= text.capacity();
         Taken {
             lost: std::mem::take(&mut waiting.lost),
-            is_last: waiting.is_over,
+            is_last: waiting.is_over && waiting.chunks.is_empty(),
         }
     }
 }
@@ -102,8 +110,10 @@ mod tests {
             assert!(text.is_empty());
         }
         let mut text = Vec::new();
-        let taken = queue.take(&mut text);
-        assert_eq!((taken.lost, count(&text)), (3, 32));
+        for number in 0..32 {
+            assert_eq!(queue.take(&mut text).lost, if number == 0 { 3 } else { 0 });
+            assert_eq!(text.len(), line.len());
+        }
         sender.put(&mut vec![b'\n'; 2 * WAITING_BYTES_MAX]);
         let taken = queue.take(&mut text);
         assert_eq!((taken.lost, text.len()), (0, 2 * WAITING_BYTES_MAX));

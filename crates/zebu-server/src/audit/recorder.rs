@@ -53,7 +53,7 @@ impl Recorder {
             }
             let changes = entries.changes_of(at);
             match &event.kind {
-                Kind::Applied(applied) => self.applied(event.session, applied, changes),
+                Kind::Applied(applied) => self.applied(event.session, applied, changes, &mut write),
                 Kind::Refused(xid) => {
                     self.finish(event.session, |asked| asked.xid == *xid, write_failure);
                 }
@@ -64,6 +64,7 @@ impl Recorder {
                 }
                 Kind::Forgotten => self.sessions = HashMap::default(),
                 Kind::Server(event) => self.lines.server(*event),
+                Kind::Restore(ids, stage) => self.lines.restore(ids, *stage),
             }
             if self.lines.text.len() >= TEXT_BYTES_MAX {
                 write(&mut self.lines.text);
@@ -104,12 +105,13 @@ impl Recorder {
         session: SessionId,
         applied: &Applied,
         changes: impl Iterator<Item = (OpCode, &'a [u8])>,
+        write: impl FnMut(&mut Vec<u8>),
     ) {
         let is_it = |asked: &Asked| asked.xid == applied.xid && (applied.is_refusal || asked.op == applied.op);
         self.finish(session, is_it, |lines, client, asked, target| {
             match applied.is_failure {
                 true => write_failure(lines, client, asked, target),
-                false => write_success(lines, client, asked, target, changes),
+                false => write_success(lines, client, asked, target, changes, write),
             }
         });
         if applied.ends_session {
@@ -142,6 +144,7 @@ fn write_success<'a>(
     asked: &Asked,
     target: &[u8],
     changes: impl Iterator<Item = (OpCode, &'a [u8])>,
+    mut write: impl FnMut(&mut Vec<u8>),
 ) {
     if asked.has_final_path() {
         if let Some(operation) = operation(asked.op) {
@@ -155,6 +158,9 @@ fn write_success<'a>(
             _ => (asked.op, asked.mode),
         };
         write_change(lines, client, op, path, mode);
+        if lines.text.len() >= TEXT_BYTES_MAX {
+            write(&mut lines.text);
+        }
     }
 }
 
@@ -441,6 +447,24 @@ mod tests {
                 "ERROR user=::1 ip=::1 operation=multiOperation result=failure",
             ]
         );
+    }
+
+    #[test]
+    fn large_multi_is_written_in_chunks_and_has_a_long_user_name_once() {
+        let mut bench = bench();
+        let name = "€".repeat(20_000);
+        ask(&mut bench, &ids(&[&name]), &[multi(1, Vec::new())]);
+        apply(&mut bench, 1, Txn::Multi(vec![deleted("/a"); 4000]));
+        let mut text = Vec::new();
+        bench.recorder.record(&bench.journal.take(), |chunk| {
+            assert!(chunk.len() < 2 * TEXT_BYTES_MAX, "{}", chunk.len());
+            text.append(chunk);
+        });
+        let text = String::from_utf8(text).unwrap();
+        let (first, others) = text.split_once('\n').unwrap();
+        assert!(first.contains(&name));
+        let is_short = |line: &&str| line.len() < 500 && line.contains("€...\tip=::1\toperation=delete\t");
+        assert_eq!(others.lines().filter(is_short).count(), 3999);
     }
 
     #[test]

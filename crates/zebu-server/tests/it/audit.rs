@@ -4,6 +4,7 @@ use std::path::Path;
 
 use zebu_server::{Config, Server};
 
+use crate::admin::{SUPER, SUPER_DIGEST, ask, send, start_with_port};
 use crate::ensemble::members::Members;
 use crate::start;
 use crate::support::{Client, create, op, set_data, string, until};
@@ -153,4 +154,31 @@ fn failed_start_is_logged() {
             "operation=serverStop result=invoked"
         ]
     );
+}
+
+#[test]
+fn restore_is_logged_with_its_caller_and_outcome() {
+    let (running, address) = start_with_port(|config| {
+        with_audit_log(config);
+        config.auth.super_digest = Some(SUPER_DIGEST.into());
+    });
+    let snapshot = ask(address, "GET /commands/snapshot", SUPER).content;
+    let restore = |login, content: &[u8]| send(address, "POST /commands/restore", login, content).status;
+    assert_eq!(restore("authorization: digest eve:guess\r\n", b""), 403);
+    assert_eq!(restore(SUPER, b"damaged"), 400);
+    assert_eq!(restore(SUPER, &snapshot), 200);
+    running.server.stop();
+    let text = std::fs::read_to_string(running.dir.path().join("audit.log")).unwrap();
+    let lines = text.lines().filter(|line| !line.contains("operation=server"));
+    let found: Vec<_> = lines.map(|line| line.split_once("Logger: ").unwrap().1).collect();
+    let expected = [
+        ("eve", "failure"),
+        ("super", "invoked"),
+        ("super", "failure"),
+        ("super", "invoked"),
+        ("super", "success"),
+    ];
+    let line =
+        |(user, result)| format!("user={user},127.0.0.1\tip=127.0.0.1\toperation=restore\tznode=/\tresult={result}");
+    assert_eq!(found, expected.map(line));
 }

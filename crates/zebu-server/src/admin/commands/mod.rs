@@ -10,11 +10,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use zebu_http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use zebu_proto::Id;
+use zebu_tree::access;
 
 use super::Admin;
 use super::credentials::{self, Refusal};
 use super::foreign::{has_foreign_host, is_foreign};
 use super::json::{Fields, Json};
+use crate::audit::RestoreStage;
+use crate::java_text::Host;
 use crate::shared::Shared;
 use crate::words::{dump::Sessions, on_another_thread, wait_for_turn};
 
@@ -176,7 +180,14 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
         let error = "This ZooKeeper instance is not currently serving requests";
         return failure(StatusCode::OK, name, error.to_owned());
     };
-    if let Err((status, error)) = check_access(admin, shared, command, &request).await {
+    let ids = match command.access {
+        Access::Administrators => credentials::identities(shared, &request).await,
+        Access::Everybody | Access::Operators => Ok(Vec::new()),
+    };
+    let ids = ids.as_deref().map_err(|refusal| *refusal);
+    let audit = auditor(shared, command, &request, ids.unwrap_or_default());
+    if let Err((status, error)) = check_access(admin, shared, command, &request, ids) {
+        audit(RestoreStage::Failed);
         log_refusal(shared, command, request.peer, error);
         return failure(status, name, error.to_owned());
     }
@@ -188,7 +199,13 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
         return failure(StatusCode::METHOD_NOT_ALLOWED, name, error.to_owned())
             .with(header::ALLOW, HeaderValue::from_static(allowed));
     }
-    match run(admin, shared, command, request).await {
+    audit(RestoreStage::Invoked);
+    let answer = run(admin, shared, command, request).await;
+    audit(match answer {
+        Some(Answer::Fields(_)) => RestoreStage::Succeeded,
+        _ => RestoreStage::Failed,
+    });
+    match answer {
         Some(Answer::Fields(fields)) => reply(StatusCode::OK, fields, command.names[0], Json::Null),
         Some(Answer::Failure(status, error)) => failure(status, command.names[0], error),
         Some(Answer::Response(response)) => response,
@@ -197,6 +214,20 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
             command.names[0],
             "The server is stopping or has failed; see its log".to_owned(),
         ),
+    }
+}
+
+/// Returns a function that adds a line to the audit log if the command is `restore`, the only one that changes nodes.
+fn auditor(shared: &Shared, command: &Command, request: &Request, ids: &[Id]) -> impl Fn(RestoreStage) + use<> {
+    let log = shared.audit.clone().filter(|_| matches!(command.work, Work::Restore));
+    let address = credentials::address(shared, request).unwrap_or(request.peer.ip());
+    let mut ids = ids.to_vec();
+    ids.push(Id::new(access::IP, &Host(address).to_string()));
+    ids.dedup();
+    move |stage| {
+        if let Some(log) = &log {
+            log.restore(&ids, stage);
+        }
     }
 }
 
@@ -212,11 +243,12 @@ fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'st
 
 /// Checks whether the caller may use a command. The order of the checks and the errors for missing and invalid
 /// credentials match Java ZooKeeper.
-async fn check_access(
+fn check_access(
     admin: &Admin,
     shared: &Arc<Shared>,
     command: &Command,
     request: &Request,
+    ids: Result<&[Id], Refusal>,
 ) -> Result<(), (StatusCode, &'static str)> {
     let headers = &request.headers;
     let is_protected = match command.access {
@@ -241,13 +273,11 @@ async fn check_access(
     if command.access != Access::Administrators {
         return Ok(());
     }
-    let ids = credentials::identities(shared, request)
-        .await
-        .map_err(|refusal| match refusal {
-            Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
-            Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
-        })?;
-    match credentials::may_administer(shared, &ids) {
+    let ids = ids.map_err(|refusal| match refusal {
+        Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
+        Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
+    })?;
+    match credentials::may_administer(shared, ids) {
         true => Ok(()),
         false => Err((
             StatusCode::FORBIDDEN,
